@@ -112,8 +112,8 @@ async function stepsOf(t: TestContext, situation: Situation): Promise<Record<str
   const limit = clock.now() + 2 * components.settings.current.config.shutdownTimeoutMs + 1_000
   const drained = drain(components, () => take('unready')).then(() => take('end'))
   await nextTurn()
-  while (!steps.has('end')) {
-    assert.ok(clock.step(limit), 'the stop does not end')
+  for (let timers = 0; !steps.has('end'); timers++) {
+    assert.ok(clock.step(limit) && timers < 10_000, 'the stop does not end')
     await nextTurn()
   }
   await drained
@@ -225,7 +225,7 @@ for (const [name, mode, reconnectMs] of [
 describe('a stop with a request that has not been forwarded', { concurrency: true }, () => {
   /** The request ends after `usesUpstream` has been read `reads` times. Resolves to whether the stop has waited for it. */
   async function waits(upstream: object, reads: number, isInUse: (read: number) => boolean) {
-    const { components } = standIns(monotonicClock, {})
+    const { components } = standIns(monotonicClock, { timeoutMs: 10_000 })
     const { current } = components.settings
     Object.assign(current, { certificates: {} })
     Object.assign(current.config, { upstream: { ...upstream, responseTimeoutMs: 60_000 } })
@@ -246,7 +246,7 @@ describe('a stop with a request that has not been forwarded', { concurrency: tru
   test('ends if the port or the socket of the API is gone', async () => {
     const missing = { url: 'http://localhost', socketPath: '/nonexistent/api.sock' }
     const upstreams = [await closedPort(), missing]
-    const waited = await Promise.all(upstreams.map((upstream) => waits(upstream, 100, () => false)))
+    const waited = await Promise.all(upstreams.map((upstream) => waits(upstream, 40, () => false)))
     assert.deepEqual(waited, [false, false])
   })
 

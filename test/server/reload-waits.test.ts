@@ -46,6 +46,15 @@ test('a reload stores the longest settle time of any route', async (t) => {
   assert.ok((stored.at(-1) ?? 0) >= HOUR_MS, stored.join())
 })
 
+test('a reload lets a write in flight end', async (t) => {
+  const { hold, start } = await startRestarts(t)
+  const proxy = await start()
+  const { seen, status } = await hold(proxy, 41)
+  await reload(proxy, {})
+  seen.res.end()
+  assert.equal(await status, 200)
+})
+
 describe('a reload that renames scopes', { concurrency: true }, () => {
   test('holds their writes, and keeps the new names from the store, until the old writes have ended', async (t) => {
     const { api, hold, start } = await startRestarts(t)

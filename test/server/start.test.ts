@@ -1,6 +1,7 @@
 /** A start admits nothing before the store is ready, and one that fails hides nothing from the next. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import type { Builders } from '../../src/server/builders.ts'
 import { StartError } from '../../src/server/errors.ts'
 import { StoreError } from '../../src/store/store.ts'
 import { freePort } from '../support/free-port.ts'
@@ -20,7 +21,7 @@ test('the ports open only when the session is in the store', async (t) => {
     return committed.promise
   })
   const starting = start({ listen: at(port), admin: at(adminPort) }, slow)
-  await committing.promise
+  await Promise.race([committing.promise, starting])
   await Promise.all([
     assert.rejects(request(port, {}), REFUSED),
     assert.rejects(request(adminPort, {}), REFUSED),
@@ -28,6 +29,25 @@ test('the ports open only when the session is in the store', async (t) => {
   const proxy = await starting
   assert.equal(await resultOf(proxy, 41), 'accepted')
   assert.equal(proxy.events('started').length, 1)
+})
+
+test('with a store that opens late, reads pass at once, and writes only when it is open', async (t) => {
+  const { start } = await startRestarts(t)
+  const opened = gate()
+  const { store: open = assert.fail() } = beforeCommits(() => opened.promise)
+  const store: Builders['store'] = async (...args) => ({
+    ...(await open(...args)),
+    isDeferred: true,
+  })
+  const proxy = await start({}, { store })
+  const early = await Promise.all([request(proxy.port, {}), write(proxy.port, 41)]).finally(
+    opened.open,
+  )
+  assert.deepEqual(
+    early.map(({ status }) => status),
+    [200, 503],
+  )
+  await until(async () => (await resultOf(proxy, 41)) === 'accepted')
 })
 
 test('a start fails if the leases cannot be read', async (t) => {

@@ -1,5 +1,7 @@
 /** What a stop leaves in the store, for the next start and for other replicas. */
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import net from 'node:net'
 import { describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { monotonicClock, type Clock } from '../../src/base/clock.ts'
@@ -25,6 +27,12 @@ const AT_ONCE = { shutdownTimeoutMs: 0 }
 
 const tokenFor = async ({ config, port }: TestProxy) =>
   config.leases === undefined ? 41 : (await leased(port, { scope: '/jobs/17', ttl: '1h' })).token
+
+async function assertClosed(port: number): Promise<void> {
+  const socket = net.connect(port, '127.0.0.1')
+  const connected = once(socket, 'connect').finally(() => socket.destroy())
+  await assert.rejects(connected, { code: 'ECONNREFUSED' })
+}
 
 for (const [name, mode] of Object.entries({
   'without leases': {},
@@ -93,8 +101,7 @@ describe('a stop', { concurrency: true }, () => {
     }
     await assertServes().finally(delay.open)
     assert.deepEqual(await stopped, { clean: true })
-    for (const port of [proxy.port, proxy.adminPort])
-      await assert.rejects(request(port, {}), { code: 'ECONNREFUSED' })
+    for (const port of [proxy.port, proxy.adminPort]) await assertClosed(port)
   })
 
   test('is clean if it aborts only a read', async (t) => {
@@ -181,7 +188,7 @@ describe('a halt', { concurrency: true }, () => {
     const proxy = await start()
     const { seen } = await hold(proxy, 41)
     proxy.running.halt()
-    await assert.rejects(write(proxy.port, 41))
+    await assertClosed(proxy.port)
     await until(() => seen.broken, 'the write is aborted', 5_000)
     await assert.rejects(proxy.running.reload(proxy.config), /the proxy is stopping/)
   })

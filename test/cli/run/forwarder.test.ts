@@ -22,7 +22,13 @@ import {
 } from '../../support/harness.ts'
 
 const SCOPE = '/jobs/17'
-const PUT = { method: 'PUT', path: SCOPE, body: 'body' }
+/** A chunked body looks complete even if a part of it is lost. */
+const PUT = {
+  method: 'PUT',
+  path: SCOPE,
+  body: 'body',
+  headers: { 'Transfer-Encoding': 'chunked' },
+}
 const STOPPING = { Connection: 'close', 'Fencing-Result': 'unavailable' }
 const PROBLEM = { Connection: 'close', 'Content-Type': 'application/problem+json' }
 
@@ -208,7 +214,8 @@ describe('a request is sent again', { concurrency: true }, () => {
       const proxy = await startResponding(t, ({ res }) => res.writeHead(503, headers).end())
       const { forwarder, port } = await startForwarder(t, proxy.url)
       const body = method === 'PUT' ? 'a'.repeat(MAX_KEPT_BYTES) : ''
-      assert.equal((await request(port, { method, body })).status, 200)
+      const ask = method === 'PUT' ? { ...PUT, body } : { method }
+      assert.equal((await request(port, ask)).status, 200)
       const sent = proxy.seen.map((seen) => [seen.headers['fencing-token'], seen.body === body])
       assert.deepEqual(sent.flat(), ['41', true, '41', true])
       assert.equal(forwarder.outage, undefined)

@@ -7,8 +7,8 @@ import path from 'node:path'
 import { describe, test } from 'node:test'
 import { promisify } from 'node:util'
 import { startRelay, type Relay } from '../../client/relay.ts'
-import { release } from '../../lease/asks.ts'
-import { listenOn, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
+import { leased, release } from '../../lease/asks.ts'
+import { listenOn, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
 import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
 
@@ -187,6 +187,56 @@ describe('the lease of a run', { timeout: 240_000, concurrency: 2 }, () => {
     const run = startRun(t, relay.url, [], 'exit 7')
     await run.exits(7)
     assert.match(run.stderr, /the lease was not released, and will expire/)
+  })
+})
+
+/** It ends by itself, so that a run which does not end it fails instead of hanging. */
+const ENDS_AT_SIGTERM = `trap 'echo ended; exit' TERM; sleep 20 & echo {url}; wait`
+
+describe('a run', { timeout: 240_000, concurrency: 2 }, () => {
+  test('ends its command after a stale write', async (t) => {
+    const { url, proxy } = await startFence(t, {})
+    const run = startRun(t, url, ['--token', '41'], ENDS_AT_SIGTERM)
+    const local = await run.firstLine()
+    await write(proxy.port, 42)
+    assert.equal((await fetch(local + SCOPE, { method: 'PUT' })).status, 409)
+    await run.exits(76)
+    assert.match(run.stdout, /ended/)
+  })
+
+  test('ends its command after --max-time, and releases the lease', async (t) => {
+    const { url, isHeld } = await startFence(t)
+    await startRun(t, url, ['--max-time', '10ms', '--ttl', '1h'], 'exec sleep 20').exits(124)
+    assert.equal(await isHeld(), false)
+  })
+
+  test('fails if its last request got no response, although the command has succeeded', async (t) => {
+    const proxy = await startUpstream(t, ({ res }) => res.destroy())
+    const { run, local } = await startIdleRun(t, proxy.url, ['--token', '41'])
+    assert.equal((await fetch(local.origin + SCOPE, { method: 'PUT' })).status, 502)
+    run.child.stdin.end()
+    await run.exits(69)
+  })
+
+  test('outlasts a second signal, and releases the lease', async (t) => {
+    const { url, isHeld } = await startFence(t)
+    const script = `trap 'echo TERM' TERM; trap 'exit 3' INT; echo; while :; do read -t 0.05; done`
+    const run = startRun(t, url, ['--ttl', '1h'], script)
+    await run.firstLine()
+    run.child.kill('SIGTERM')
+    await until(() => run.stdout.includes('TERM'))
+    run.child.kill('SIGINT')
+    await run.exits(3)
+    assert.equal(await isHeld(), false)
+  })
+
+  test('leaves the queue at a signal', async (t) => {
+    const { url, proxy } = await startFence(t)
+    await leased(proxy.port, { scope: SCOPE, ttl: '1h' })
+    const run = startRun(t, url, ['--wait', '20s'], 'echo ran')
+    await until(() => run.stderr.includes('waiting'))
+    run.child.kill('SIGTERM')
+    await run.exits(143)
   })
 })
 
