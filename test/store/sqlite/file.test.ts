@@ -39,3 +39,15 @@ test('no marker is written for a store whose -wal another program has deleted', 
   closeComplete(db)
   assert.equal(existsSync(`${path}-complete`), false)
 })
+
+test('no marker is written for a store whose -wal is still there after the close', (t) => {
+  const path = newPath()
+  const { db } = openFile(path, true)
+  db.exec('UPDATE run SET complete = 0; PRAGMA query_only = ON')
+  const close = db.close.bind(db)
+  t.after(close)
+  // On a full disk, SQLite closes the store without moving the pages of the -wal.
+  t.mock.method(db, 'close', () => db)
+  closeComplete(db)
+  assert.equal(existsSync(`${path}-complete`), false)
+})

@@ -1,5 +1,12 @@
 import assert from 'node:assert/strict'
-import { copyFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import {
+  copyFileSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import type { Database } from 'better-sqlite3'
@@ -165,6 +172,15 @@ test('the -wal of a missing store is moved aside, because SQLite would apply it 
   const { aside = '' } = await restore(backup, path, 0, ignore)
   assert.ok(readFileSync(`${aside}-wal`).equals(wal))
   within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))
+})
+
+test('a store behind a symbolic link is replaced where it is, so that both paths keep one set of marks', async () => {
+  const [backup, real, link] = [storeWith(withEverything), newPath(), newPath()]
+  writeFileSync(real, 'damaged')
+  symlinkSync(real, link)
+  await restore(backup, link, 0, ignore)
+  within(link, (db) => insert(db, 'marks', ['/later 4']))
+  within(real, (db) => assert.equal(valuesOf(db, 'SELECT 1 FROM marks').length, 3))
 })
 
 test('a damaged store is kept aside', async () => {

@@ -152,7 +152,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   ],
   'src/store/sqlite/complete.ts': ['store/sqlite/file', 'store/sqlite/restore', ...SQLITE_TESTS],
   'src/store/sqlite/wal.ts': ['store/sqlite/wal.slow', 'store/sqlite/stamp.slow'],
-  'src/store/sqlite/stamp.ts': ['store/sqlite/stamp.slow'],
+  'src/store/sqlite/stamp.ts': ['store/sqlite/stamp.slow', 'system/store/sqlite/copy'],
   'src/store/legacy/sqlite/location.ts': ['store/legacy/sqlite/location.slow'],
   'src/store/sqlite/backup.ts': [
     'store/sqlite/sync',
@@ -162,8 +162,8 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
 
   'src/store/postgres/postgres.ts': POSTGRES_TESTS,
   'src/store/postgres/commit-json.ts': POSTGRES_TESTS,
-  'src/store/postgres/session.ts': POSTGRES_TESTS,
-  'src/store/postgres/connection.ts': POSTGRES_TESTS,
+  'src/store/postgres/session.ts': [...POSTGRES_TESTS, 'system/store/legacy/postgres/upgrade'],
+  'src/store/postgres/connection.ts': [...POSTGRES_TESTS, 'system/store/legacy/postgres/upgrade'],
   'src/store/postgres/text.ts': ['system/store/postgres/postgres.slow'],
   'src/store/postgres/recovery.ts': [...POSTGRES_TESTS, 'system/store/migrate'],
   'src/store/legacy/postgres/imported-seals.ts': [...POSTGRES_TESTS, 'system/store/migrate'],

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
 import { CLI } from '../../../support/built.ts'
-import { startUpstream, temporaryFolder, write } from '../../../support/harness.ts'
+import { startUpstream, temporaryFolder, until, write } from '../../../support/harness.ts'
 import { runProgram, startProgram } from '../../../support/program.ts'
 import { releasedCli } from '../../../support/releases.ts'
 
@@ -34,6 +34,9 @@ const filesIn = (folder: string) =>
 async function assertStartRefused(t: TestContext, url: string, folder: string): Promise<void> {
   const before = filesIn(folder)
   const program = await runProgram(t, url, { folder })
+  const hasStarted = () => program.events('started').length > 0
+  await until(() => program.child.exitCode !== null || hasStarted(), 'it starts or exits', 60_000)
+  assert.ok(!hasStarted(), 'it has started')
   assert.equal((await program.ended).code, 1)
   assert.match(program.stderr, MISMATCHED)
   assert.deepEqual(filesIn(folder), before)
