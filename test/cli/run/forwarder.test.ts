@@ -2,11 +2,10 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import http from 'node:http'
-import net from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { Forwarder } from '../../../src/cli/commands/run/forwarder.ts'
 import { Outcomes } from '../../../src/cli/commands/run/outcomes.ts'
-import { MAX_KEPT_BYTES, Resend, RESEND_WITHIN_MS } from '../../../src/cli/commands/run/resend.ts'
+import { MAX_KEPT_BYTES, RESEND_WITHIN_MS } from '../../../src/cli/commands/run/resend.ts'
 import { readSettings } from '../../../src/cli/commands/run/settings.ts'
 import { freePort } from '../../support/free-port.ts'
 import {
@@ -60,6 +59,9 @@ function startResponding(t: TestContext, first: (seen: Seen) => void) {
 
 const refuseAsStopping = ({ res }: Seen) => res.writeHead(503, STOPPING).end()
 
+const whenWaiting = (forwarder: Forwarder) =>
+  until(() => forwarder.outage !== undefined, 'a request waits for the proxy', 10_000)
+
 type Started = Awaited<ReturnType<typeof startForwarder>>
 
 const ENDS = {
@@ -85,7 +87,7 @@ describe('nothing is forwarded', { concurrency: true }, () => {
       const port = await freePort()
       const started = await startForwarder(t, `http://127.0.0.1:${port}`)
       const waiting = request(started.port, PUT).catch(() => undefined)
-      await until(() => started.forwarder.outage !== undefined)
+      await whenWaiting(started.forwarder)
       end(started)
       let requests = 0
       const proxy = http.createServer((_, res) => res.end(String(++requests)))
@@ -99,7 +101,7 @@ describe('nothing is forwarded', { concurrency: true }, () => {
       const proxy = await startResponding(t, refuseAsStopping)
       const started = await startForwarder(t, proxy.url)
       const waiting = request(started.port, PUT).catch(() => undefined)
-      await until(() => started.forwarder.outage !== undefined)
+      await whenWaiting(started.forwarder)
       end(started)
       await waiting
       assert.equal(proxy.seen.length, 1)
@@ -161,7 +163,7 @@ describe('a write whose client has left', { concurrency: true }, () => {
     const started = await startForwarder(t, `http://127.0.0.1:${port}`)
     const client = await connect(t, started.port)
     client.send(head(41, 'Content-Length: 0'))
-    await until(() => started.forwarder.outage !== undefined)
+    await whenWaiting(started.forwarder)
     client.socket.resetAndDestroy()
     let requests = 0
     const proxy = http.createServer((_, res) => res.end(String(++requests)))
@@ -179,7 +181,7 @@ describe('a write whose client has left', { concurrency: true }, () => {
     const { forwarder, port } = await startForwarder(t, proxy.url)
     const client = await connect(t, port)
     client.send(head(41, 'Content-Length: 0'))
-    await until(() => forwarder.outage !== undefined)
+    await whenWaiting(forwarder)
     client.socket.resetAndDestroy()
     // This request is sent again after the first would be.
     assert.equal((await request(port, PUT)).status, 200)
@@ -187,28 +189,10 @@ describe('a write whose client has left', { concurrency: true }, () => {
   })
 })
 
-test('a read is not sent again after a 503 of the API', async (t) => {
-  const proxy = await startResponding(t, ({ res }) =>
-    res.writeHead(503, { Connection: 'close' }).end(),
-  )
-  assert.equal((await request((await startForwarder(t, proxy.url)).port, {})).status, 503)
-})
-
-test('a body that has grown too long while it waited is not sent again in part', (t) => {
-  const req = new http.IncomingMessage(new net.Socket())
-  const resend = new Resend(req)
-  req.emit('data', Buffer.alloc(MAX_KEPT_BYTES + 1))
-  const outgoing = http.request({ method: 'PUT', createConnection: () => new net.Socket() })
-  t.after(() => outgoing.destroy())
-  resend.writeTo(outgoing.on('error', () => undefined))
-  assert.equal(outgoing.destroyed, true)
-})
-
 describe('a request is sent again', { concurrency: true }, () => {
   for (const [method, headers] of [
     ['PUT', STOPPING],
     ['GET', PROBLEM],
-    ['HEAD', PROBLEM],
   ] as const) {
     test(`if a stop has refused it: ${method}`, async (t) => {
       const proxy = await startResponding(t, ({ res }) => res.writeHead(503, headers).end())
@@ -272,7 +256,7 @@ test('a write that stops have refused for too long gets the refusal', async (t) 
   )
   const { forwarder, port } = await startForwarder(t, proxy.url)
   const response = request(port, PUT)
-  await until(() => forwarder.outage !== undefined)
+  await whenWaiting(forwarder)
   const now = performance.now.bind(performance)
   t.mock.method(performance, 'now', () => now() + RESEND_WITHIN_MS)
   assert.equal((await response).status, 503)

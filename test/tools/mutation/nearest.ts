@@ -205,15 +205,19 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/server/certificates.ts': ['server/certificates', 'server/reload'],
   'src/server/client-keys.ts': ['server/client-keys'],
   'src/server/serve.ts': ['server/stop', 'server/reload'],
-  'src/server/lifecycle.ts': ['server/start', 'server/stop', 'server/reload'],
+  'src/server/lifecycle.ts': ['server/start', 'server/stop', 'server/reload', 'server/serve.slow'],
   'src/server/drain.ts': ['server/drain'],
 
   // Never list the files that choose which processes get a signal: child.ts, proc.ts, processes.ts and the watchdog's.
   // Their mutants could end any process of the user.
   'src/cli/commands/run/run.ts': ['cli/run/lifecycle.slow', 'cli/run/run.slow'],
   'src/cli/commands/run/ownership.ts': ['cli/run/ownership', 'cli/run/lifecycle.slow'],
-  'src/cli/commands/run/resend.ts': ['cli/run/forwarder'],
-  'src/cli/commands/run/forwarder.ts': ['cli/run/forwarder', 'cli/run/forwarder.slow'],
+  'src/cli/commands/run/resend.ts': ['cli/run/resend', 'cli/run/forwarder'],
+  'src/cli/commands/run/forwarder.ts': [
+    'cli/run/forwarder',
+    'cli/run/forwarder.slow',
+    'cli/run/run.slow',
+  ],
 
   'src/admin/findings/conclude.ts': [
     'admin/findings/conclude',
