@@ -131,6 +131,8 @@ test('a move of the store', async (t) => {
     if (command.includes(' scopes ')) await start('new/data')
     return run(command)
   })
+  const forgetful = `fencing-proxy serve --upstream http://127.0.0.1:1 --scope '/**' --listen 127.0.0.1:0 --admin 127.0.0.1:0`
+  await assert.rejects(run(forgetful), { code: 1, stdout: /data is a file, not a folder/ })
 })
 
 test('a reset', async (t) => {
