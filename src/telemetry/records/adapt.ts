@@ -1,6 +1,7 @@
 /** Forgets the evidence that a reload or a restart has outdated. The totals stay. */
 import { createRecentWrites, recentOf } from './recent.ts'
 import type { RecordSettings } from './reclassify.ts'
+import { hasUnlisted } from './refusal-table.ts'
 import {
   NO_ROUTE,
   type RecentWrite,
@@ -50,6 +51,23 @@ export function forgetGroup(
   const isAlike = (result: string) =>
     record.route === NO_ROUTE ? example.hasToken : result === reason
   forget(record, (one) => isAlike(one.result) && one.until >= since && one.since <= until, count)
+}
+
+/**
+ * Call it after `forgetGroup` on the record of the writes without a route. That leaves the right number of writes, but
+ * it cannot tell whose they are. They belong to the groups that remain, so they are not later than those.
+ */
+export function backdateUnrouted(record: RouteRecord, groups: readonly RefusalGroup[]): void {
+  const remaining = groups.filter(
+    (group) => group.route === NO_ROUTE && (group.example.hasToken || hasUnlisted(group)),
+  )
+  const since = Math.min(...remaining.map((group) => group.since))
+  const until = Math.max(0, ...remaining.map((group) => group.until))
+  const recent = recentOf(record)
+  const counted = recent.counted.map((write) =>
+    write.until > until ? { ...write, since: Math.min(write.since, since, until), until } : write,
+  )
+  record.recent = { ...recent, counted }
 }
 
 /** Forgets at most `limit` writes, because those of other groups may look alike. */

@@ -9,7 +9,7 @@ import { readablePath } from '../../http/target.ts'
 import type { Forwarded, Unenforced, WriteEvent } from '../write-event.ts'
 import { InvalidRequests } from './invalid.ts'
 import { LastSeen } from './last-seen.ts'
-import { adapt, forgetGroup } from './adapt.ts'
+import { adapt, backdateUnrouted, forgetGroup } from './adapt.ts'
 import { FloorRefusals } from './below-floor.ts'
 import { DeclaredNames } from './names.ts'
 import { MAX_UNLISTED, requestKey, senderKey } from './passed.ts'
@@ -309,11 +309,13 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       now - group.until >
       Math.min(settings.keepMs, this.#refusals.isFull(group) ? NIGHTLY_MS : LISTED_MS)
     const old = new Set(this.#refusals.all().filter(isOld))
+    let hasNewRoute = false
     for (const group of this.#refusals.take()) {
       if (old.has(group))
         dropGroup(this.#recordOf(group.route, group.isPass, group.until), group, true)
-      else this.#reclassify(group, settings)
+      else if (this.#reclassify(group, settings) && group.route === NO_ROUTE) hasNewRoute = true
     }
+    if (hasNewRoute) backdateUnrouted(this.#recordOf(NO_ROUTE, false, now), this.#refusals.all())
     for (const record of this.#records) {
       dropDetails(record, keptSince)
       this.#recent.compact(recentOf(record))
@@ -325,12 +327,15 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     if ((this.#lostMarks?.at ?? now) < keptSince) this.#lostMarks = undefined
   }
 
-  /** Lists the group where the settings put it. Its counts move too, so that a route's groups are among its writes. */
-  #reclassify(group: RefusalGroup, settings: RecordSettings): void {
+  /**
+   * Lists the group where the settings put it. Its counts move too, so that a route's groups are among its writes.
+   * Returns whether it has changed.
+   */
+  #reclassify(group: RefusalGroup, settings: RecordSettings): boolean {
     const next = group.route === OTHER_ROUTES ? group : reclassify(group, settings)
     if (next === group) {
       this.#refusals.add(group)
-      return
+      return false
     }
     const record = this.#recordOf(group.route, group.isPass, group.until)
     forgetGroup(record, group)
@@ -340,6 +345,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       this.#count(group, -group.count)
       this.#refusals.add({ ...next, route: this.#count(next, next.count).route })
     }
+    return true
   }
 
   #count(group: RefusalGroup, count: number): RouteRecord {

@@ -5,7 +5,7 @@ import { forgetGroup } from '../../../src/telemetry/records/adapt.ts'
 import { createRouteRecord } from '../../../src/telemetry/records/route-record.ts'
 import { NO_ROUTE, type Records } from '../../../src/telemetry/records/types.ts'
 import { after, asReleased, play, restart } from '../../admin/findings/story.ts'
-import { JOBS, Recorded } from './recorded.ts'
+import { JOBS, NO_TOKEN, Recorded } from './recorded.ts'
 
 const OTHER_API = { upstream: 'http://127.0.0.1:2' }
 
@@ -21,6 +21,27 @@ test('a new route ends the failures that it covers, and not those of the same ti
   it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
   const refused = it.conclude().find((finding) => finding.kind === 'writes_refused')
   assert.deepEqual([refused?.severity, refused?.count], ['action', 20])
+})
+
+test('a new route ends its failures, also if earlier writes to another path still have none', () => {
+  for (const [hours, expected] of [
+    [72, undefined],
+    [1, 40],
+  ] as const) {
+    const it = new Recorded()
+    for (let i = 0; i < 40; i++) it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
+    const until = new Date(it.now).toISOString()
+    it.now += hours * 3_600_000
+    for (let i = 0; i < 50; i++) {
+      it.record('PUT /v2/jobs/1/state', 'unmatched', 'refused')
+      it.record('PUT /v2/jobs/1/result', 'unmatched', 'refused')
+    }
+    it.record('PUT /wp-login.php', 'unmatched', 'refused', { headers: NO_TOKEN })
+    it.recorder.follow()
+    it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+    const refused = it.conclude().find((finding) => finding.kind === 'writes_refused')
+    assert.deepEqual([refused?.count, refused?.until], [expected, expected && until])
+  }
 })
 
 test('a reload or a restart forgets only the recent writes that the change may have corrected', () => {
