@@ -16,7 +16,9 @@ run exits with the command's exit code, or with one of these:
   69   the proxy was unavailable
   75   another worker holds the lease, so the command did not start
   76   the lease was lost, or a write was refused as stale
-  124  --max-time has passed`
+  124  --max-time has passed
+  126  the command is not executable
+  127  the command was not found`
 
 export function addRunCommand(program: Command, host: Host): void {
   const repeated = (value: string, earlier: readonly string[] = []) => [...earlier, value]
