@@ -42,11 +42,11 @@ export function adapt(records: Evidence, earlier: Earlier, settings: RecordSetti
   }
 }
 
-/** The new routes treat the writes of this group differently. */
-export function forgetGroup(
-  record: RouteRecord,
-  { reason, example, count, since, until }: RefusalGroup,
-): void {
+/** The new routes treat the example of this group differently. */
+export function forgetGroup(record: RouteRecord, group: RefusalGroup): void {
+  const { reason, example, count, since, until } = group
+  // Its other writes may still fail. Only without a route do they go too, because no success could end their finding.
+  if (hasUnlisted(group) && record.route !== NO_ROUTE) return
   // Without a route, only writes with a token count. Those that were forwarded have the API's result.
   const isAlike = (result: string) =>
     record.route === NO_ROUTE ? example.hasToken : result === reason
@@ -55,17 +55,22 @@ export function forgetGroup(
 
 /**
  * Call it after `forgetGroup` on the record of the writes without a route. That leaves the right number of writes, but
- * it cannot tell whose they are. They belong to the groups that remain, so they are not later than those.
+ * it cannot tell whose they are. They are among those that may still have no route, so they are not later than those.
  */
 export function backdateUnrouted(record: RouteRecord, groups: readonly RefusalGroup[]): void {
-  const remaining = groups.filter(
+  const listed = groups.filter(
     (group) => group.route === NO_ROUTE && (group.example.hasToken || hasUnlisted(group)),
   )
+  const unlisted = (record.dropped ?? [])
+    .filter(({ openUntil }) => openUntil > 0)
+    .map(({ since, openUntil }) => ({ since, until: openUntil }))
+  const remaining = [...listed, ...unlisted]
+  if (remaining.length === 0) return
   const since = Math.min(...remaining.map((group) => group.since))
-  const until = Math.max(0, ...remaining.map((group) => group.until))
+  const until = Math.max(...remaining.map((group) => group.until))
   const recent = recentOf(record)
   const counted = recent.counted.map((write) =>
-    write.until > until ? { ...write, since: Math.min(write.since, since, until), until } : write,
+    write.until > until ? { ...write, since: Math.min(write.since, since), until } : write,
   )
   record.recent = { ...recent, counted }
 }

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { forgetGroup } from '../../../src/telemetry/records/adapt.ts'
+import { MAX_SENDERS } from '../../../src/telemetry/records/refusal-table.ts'
 import { createRouteRecord } from '../../../src/telemetry/records/route-record.ts'
 import { NO_ROUTE, type Records } from '../../../src/telemetry/records/types.ts'
 import { after, asReleased, play, restart } from '../../admin/findings/story.ts'
@@ -41,6 +42,34 @@ test('a new route ends its failures, also if earlier writes to another path stil
     it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
     const refused = it.conclude().find((finding) => finding.kind === 'writes_refused')
     assert.deepEqual([refused?.count, refused?.until], [expected, expected && until])
+  }
+})
+
+test('failures that are no longer listed keep their time when another path gets a route', () => {
+  const it = new Recorded()
+  const since = new Date(it.now + 1).toISOString()
+  for (let i = 0; i < 40; i++) it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
+  it.now += 9 * 24 * 3_600_000
+  for (let i = 0; i < 50; i++) it.record('PUT /v2/jobs/1', 'unmatched', 'refused')
+  it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+  it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
+  const refused = it.conclude().find((finding) => finding.kind === 'writes_refused')
+  assert.deepEqual([refused?.count, refused?.since], [41, since])
+})
+
+test('a route for the last of the unlisted writes does not end the failures of the others', () => {
+  for (const [reason, routes] of [
+    ['unmatched', []],
+    ['unscoped', [{ path: '/**', declare: ['lock'] }]],
+  ] as const) {
+    const it = new Recorded({ routes: [{ path: JOBS }, ...routes] })
+    for (let i = 0; i < MAX_SENDERS; i++)
+      it.record('PUT /wp-login.php', reason, 'refused', { headers: NO_TOKEN, sender: `scan-${i}` })
+    it.now += 25 * 3_600_000
+    for (let i = 0; i < 40; i++) it.record('PUT /v3/jobs/1', reason, 'refused')
+    it.record('PUT /v2/jobs/1', reason, 'refused', { headers: NO_TOKEN })
+    it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }, ...routes] })
+    assert.ok(it.findings().includes('action writes_refused'), reason)
   }
 })
 

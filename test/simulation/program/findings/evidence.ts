@@ -54,7 +54,12 @@ export class Evidence {
   /** For each route, the writes that surely count for or against it under the present settings. */
   get judged(): Entry[][] {
     const counts = (entry: Entry) => works(entry) || this.#surelyFails(entry)
-    return byRoute(this.fresh.filter((entry) => this.ledger.isCurrent(entry) && counts(entry)))
+    // A success may have ended the finding about its route, before a reload gave its path another one.
+    const hasMoved = (entry: Entry) => works(entry) && !this.ledger.hasKeptRoute(entry)
+    return byRoute(this.fresh)
+      .map((ofRoute) => ofRoute.slice(ofRoute.findLastIndex(hasMoved) + 1))
+      .map((ofRoute) => ofRoute.filter((entry) => this.ledger.isCurrent(entry) && counts(entry)))
+      .filter((ofRoute) => ofRoute.length > 0)
   }
 
   hasEverWorked(route: string): boolean {
@@ -135,8 +140,18 @@ export class Evidence {
     if (works(entry) || isScanners(entry)) return false
     if (entry.who === 'reader') return hasApiFailed(entry)
     if (entry.isObserved) return isRefused(entry) || entry.status >= 400
-    if (isOwners(entry) && entry.route === NONE) return ledger.routeOf(entry.to) === NONE
+    if (isOwners(entry) && entry.route === NONE)
+      return ledger.routeOf(entry.to) === NONE || this.#isRemedyUncertain()
     return !(entry.who === 'former' && isStale(entry) && this.#isBesideOwner(entry))
+  }
+
+  /** Some writes still have no route, and there were too many without one to list. So it is unknown which have got one. */
+  #isRemedyUncertain(): boolean {
+    const unrouted = this.#visible.filter(({ route }) => route === NONE)
+    return (
+      unrouted.some(({ isVaried }) => isVaried) &&
+      unrouted.some(({ to }) => this.ledger.routeOf(to) === NONE)
+    )
   }
 
   /** Writes of the scope's owner have worked shortly before and after it. */

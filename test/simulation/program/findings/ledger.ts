@@ -17,6 +17,8 @@ export interface Entry {
   readonly to: Place
   readonly sender: string
   readonly scope: string
+  /** It is one of many that each have a path, or a sender, of their own. */
+  readonly isVaried: boolean
   /** An index of `Ledger.versions`. */
   readonly version: number
   readonly route: string

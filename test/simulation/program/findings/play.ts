@@ -165,6 +165,7 @@ class Player {
       to,
       sender,
       scope,
+      isVaried: varies !== undefined,
       route,
       answer,
       hasArrived,
