@@ -45,7 +45,7 @@ export interface PruneProgress {
 const SPARE_TOKENS = 1_000_000_000n
 
 export const FIRST_PRUNE =
-  'this store was never pruned. Once a mark is deleted, the first two builds of fencing-proxy 0.1.0 refuse the store. All later releases can open it'
+  'this store was never pruned. The first prune changes its format. Releases from 0.2.0 on can open it, but the first two builds of 0.1.0 cannot'
 
 export const NEEDS_BELOW =
   'leases are off, so the tokens are external. The proxy cannot make their source continue above a deleted mark, so pass --below TOKEN to a running proxy, with the token of the oldest lock that is still held'

@@ -57,7 +57,7 @@ test('scopes does not deny that tokens came on a route that passes', async (t) =
   const proxy = await startProxy(t, (await startUpstream(t)).url, { routes })
   await write(proxy.port, 1)
   const { notes } = await runCommand(proxy, 'scopes')
-  assert.match(notes, /^No scope has a mark yet\..*mode: pass[^]*fencing-proxy status/)
+  assert.match(notes, /^No scope has a mark yet.*mode: pass[^]*fencing-proxy status/)
 })
 
 test('one stale write does not hide thirty without a token', async (t) => {

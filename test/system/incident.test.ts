@@ -27,7 +27,7 @@ const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: Reg
   ],
   [
     '/jobs/88',
-    /^worker-m owns it and writes\. worker-k .* four late writes were refused\.$/,
+    /^worker-m owns it, and has written recently\. worker-k .* four late writes were refused\.$/,
     /^Nothing\./,
   ],
 ]

@@ -110,7 +110,7 @@ function onPresentState(situation: Situation): Advice[] {
   const [first] = waiting
   if (first !== undefined) {
     if (blocker !== undefined) return onWaiting(situation, first, blocker)
-    const when = first.queues ? 'in a moment' : 'when it asks again'
+    const when = first.queues ? 'in a moment' : 'if it asks again'
     return [nothing(`${first.who} gets the scope ${when}.`)]
   }
   if (blocker?.is === 'lease' && blocker.isSilent) {

@@ -117,7 +117,7 @@ const REASONS: ReadonlyMap<string, Remedy & { readonly how: string }> = new Map(
     },
     unissued: {
       how: 'with a token that was not issued for this scope',
-      what: (who) => `Make ${who} send the whole token of its lease.`,
+      what: (who) => `Make ${who} take a lease on this scope, and send that lease's whole token.`,
       why: 'The token includes the seal after the ~, and is valid for one scope only.',
     },
     ambiguous: {

@@ -201,7 +201,8 @@ function ownership(situation: Situation): RichText {
   const { view, now, owner, blocker, waiting } = situation
   const name = strong(ownerName(situation, owner.token))
   const [asking] = waiting
-  if (asking !== undefined) return ['Nobody holds it, and ', strong(asking.who), ' asks for it.']
+  if (asking !== undefined)
+    return ['Nobody holds it, and ', strong(asking.who), ' has asked for it.']
   if (isUnowned(situation, owner.token)) return raisedManually(situation)
   if (view.lease === undefined && owner.ended !== undefined) {
     const ended = `${ENDED[owner.ended.how]} ${pastTime(owner.ended.at, now)}`
@@ -221,7 +222,8 @@ function ownership(situation: Situation): RichText {
   }
   const writes = owner.entries.filter(({ event }) => event === 'write')
   const wroteAt = Math.max(...writes.map((write) => Date.parse(write.until)))
-  if (view.writes.length > 0 || now - wroteAt < 5 * MINUTE) return [name, ' owns it and writes.']
+  if (view.writes.length > 0 || now - wroteAt < 5 * MINUTE)
+    return [name, ' owns it, and has written recently.']
   if (writes.length === 0) return [name, ' owns it.']
   return [name, ` owns it, and wrote last at ${pastTime(wroteAt, now)}.`]
 }

@@ -57,7 +57,7 @@ export function describeNotEnforcing(finding: NotEnforcing, overview: Overview) 
   const passing = isPassing && until !== undefined ? zonedTime(Date.parse(until), now) : undefined
   const warnings = warnOfUncorrected(overview)
   const isCorrected = passing !== undefined && warnings.length === 0
-  const since = isCorrected ? ` Every write since then, ${passing}, would have passed.` : ''
+  const since = isCorrected ? ` Every write after ${passing} would have passed.` : ''
   const obstacle = findObstacle(finding, overview)
   return {
     title,
@@ -127,7 +127,7 @@ function enforce(
   const also = hasWarnings ? ', and you have corrected or moved those writers' : ''
   const when = `When every job has run once${passing === undefined ? '' : ` since ${passing}`}${also}`
   const why =
-    'The proxy knows nothing about a job that has not run yet. It will not wait for writes that it has only observed, so first pause the workers until the API has finished those: for the time in settle, or 5 seconds if that is not set, or responseTimeout if a write has just failed.'
+    'The proxy knows nothing about a job that has not run yet. It will not wait for writes that it has only observed, so first stop all writes, and wait until the API has finished them. Wait for the time in settle. If that is not set, wait 5 seconds, or responseTimeout if a write has just failed.'
   if (!finding.byFlag)
     return { what: `${when}, set mode: enforce on the routes that observe, and reload.`, why }
   const what = `${when}, restart the proxy without --observe.`

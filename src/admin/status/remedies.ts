@@ -147,7 +147,7 @@ function remedyAny(
     case 'unissued':
       return {
         what: `Make ${who} hold the lease of the scope that it writes to.`,
-        why: `A token is valid for one scope, and includes the seal after the ~. fencing-proxy check tells the scope of ${request}.`,
+        why: `A token is valid for one scope, and includes the seal after the ~. To see the scope of ${request}, run fencing-proxy history.`,
       }
     case 'forbidden':
       return {

@@ -79,11 +79,9 @@ function describeCounts(finding: ApiFailing | WritesRefused, which: string, now:
   const { count, until, reason, writes = count, reasons = [{ reason, count }] } = finding
   const last = `the last ${thousands(writes)} writes ${which}`
   const share =
-    writes === 1
-      ? `the last write ${which} has not worked`
-      : count === writes
-        ? `none of ${last} has worked`
-        : `${thousands(count)} of ${last} have not worked`
+    count === writes
+      ? `none of ${last} has worked`
+      : `${thousands(count)} of ${last} have not worked`
   const others = sumBy(reasons.slice(MAX_REASONS), (one) => one.count)
   const parts = [
     ...reasons
@@ -92,7 +90,11 @@ function describeCounts(finding: ApiFailing | WritesRefused, which: string, now:
     ...(others > 0 ? [`${thousands(others)} failed otherwise`] : []),
   ]
   const when = `${count === 1 ? 'That' : 'The last of these'} was ${ago(until, now)}.`
-  return `${sentence(`${atOneReplica(finding)}${share}: ${listNames(parts)}`)} ${when}`
+  const counts =
+    writes === 1
+      ? `the last write ${which} ${describeFailure(reason, 1)}`
+      : `${share}: ${listNames(parts)}`
+  return `${sentence(`${atOneReplica(finding)}${counts}`)} ${when}`
 }
 
 const MAX_REASONS = 4

@@ -217,7 +217,7 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
   else if (!isComplete) host.note('No scope was found.')
   else if (list.total === 0) {
     host.note(
-      'No scope has a mark yet. Refused writes set none, nor do writes on routes with mode: pass.',
+      'No scope has a mark yet, or all marks were pruned. Refused writes set none, nor do writes on routes with mode: pass.',
     )
     suggest(it, 'To see what became of the writes so far', 'fencing-proxy status')
   } else {

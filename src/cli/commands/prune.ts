@@ -214,7 +214,7 @@ function describeExternal(result: PruneProgress, below: string, dryRun: boolean)
   return [
     ...keptFor(kept.recent, 'raised too recently'),
     ...keptFor(kept.inUse, 'used within the last few minutes'),
-    ...keptFor(kept.external, 'not below the limit, or close to token.max'),
+    ...keptFor(kept.external, 'above the floor that this prune can choose'),
     `The limit for the floor is the token ${limit}.`,
     ...(pruned === 0
       ? []

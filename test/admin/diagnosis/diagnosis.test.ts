@@ -188,7 +188,7 @@ describe('refused writes', () => {
   it('that came too late show the fence at work', () => {
     assert.equal(
       verdict(LATE),
-      'worker-m owns it and writes. worker-k did not notice that it had lost the scope; its four late writes were refused.',
+      'worker-m owns it, and has written recently. worker-k did not notice that it had lost the scope; its four late writes were refused.',
     )
     assert.deepEqual(advice(LATE), [
       'Nothing. The fence did its work. If it happens often, give worker-k a longer lease, or find out what pauses it.',
@@ -222,7 +222,7 @@ describe('refused writes', () => {
     ])
     assert.match(
       told({ event: 'unissued_write', token: '99' }).join(),
-      /Make 10\.1\.4\.9 send the whole token/,
+      /Make 10\.1\.4\.9 take a lease on this scope/,
     )
     assert.match(
       told({ event: 'unissued_write', result: 'observed' }).join(),

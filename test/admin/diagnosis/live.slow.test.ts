@@ -93,7 +93,7 @@ test('the suggested remedies end the alarm, and show reports them', async (t) =>
   for (const token of [44, TIMESTAMP]) await write(proxy.port, token)
   const { title, verdict } = await look(proxy)
   assert.equal(title, 'All is well.')
-  assert.match(verdict, /owns it and writes\. .* with a token above token\.max/)
+  assert.match(verdict, /owns it, and has written recently\. .* with a token above token\.max/)
 })
 
 test('stale writes from four addresses name all four', async (t) => {

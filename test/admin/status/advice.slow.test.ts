@@ -61,7 +61,7 @@ test('before the step to enforce, status names the requests that have not come w
     text,
     /- POST \/api\/v2\/alerts \(Prometheus\/2.42.0\) has not come with a token since.*\n.*without --observe/,
   )
-  assert.doesNotMatch(text, /Every write since|\(amtool\)/)
+  assert.doesNotMatch(text, /Every write after|\(amtool\)/)
 
   await send(it, 'POST /api/v2/alerts', 'Prometheus/2.42.0', 'maintenance')
   assert.match(await status(it), /would have passed[^]*What to do\n {2}- When every job .*\n.*\n$/)
