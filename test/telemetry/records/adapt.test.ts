@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { forgetGroup } from '../../../src/telemetry/records/adapt.ts'
-import { MAX_SENDERS } from '../../../src/telemetry/records/refusal-table.ts'
+import { MAX_PATHS_PER_SENDER, MAX_SENDERS } from '../../../src/telemetry/records/refusal-table.ts'
 import { createRouteRecord } from '../../../src/telemetry/records/route-record.ts'
 import { NO_ROUTE, type Records } from '../../../src/telemetry/records/types.ts'
 import { after, asReleased, play, restart } from '../../admin/findings/story.ts'
@@ -12,6 +12,12 @@ const OTHER_API = { upstream: 'http://127.0.0.1:2' }
 
 const countedOf = ({ routes }: Records) =>
   routes[0]?.recent?.counted.map(({ result }) => result).join(' ')
+
+const unroutedOf = (it: Recorded) =>
+  it
+    .conclude()
+    .filter((finding) => finding.kind === 'writes_refused')
+    .find(({ route }) => route === NO_ROUTE)
 
 test('a new route ends the failures that it covers, and not those of the same time', () => {
   const it = new Recorded()
@@ -38,9 +44,10 @@ test('a new route ends its failures, also if earlier writes to another path stil
       it.record('PUT /v2/jobs/1/result', 'unmatched', 'refused')
     }
     it.record('PUT /wp-login.php', 'unmatched', 'refused', { headers: NO_TOKEN })
+    it.record('PUT /jobs/1', 'stale', 'refused')
     it.recorder.follow()
     it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
-    const refused = it.conclude().find((finding) => finding.kind === 'writes_refused')
+    const refused = unroutedOf(it)
     assert.deepEqual([refused?.count, refused?.until], [expected, expected && until])
   }
 })
@@ -51,10 +58,41 @@ test('failures that are no longer listed keep their time when another path gets 
   for (let i = 0; i < 40; i++) it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
   it.now += 9 * 24 * 3_600_000
   for (let i = 0; i < 50; i++) it.record('PUT /v2/jobs/1', 'unmatched', 'refused')
+  it.recorder.follow()
   it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+  assert.equal(unroutedOf(it), undefined)
   it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
   const refused = it.conclude().find((finding) => finding.kind === 'writes_refused')
   assert.deepEqual([refused?.count, refused?.since], [41, since])
+})
+
+test('a new route ends its failures, also if they had too many paths to list', () => {
+  const it = new Recorded()
+  for (let i = 0; i < 2 * MAX_PATHS_PER_SENDER; i++)
+    it.record(`PUT /v2/jobs/job${i}`, 'unmatched', 'refused')
+  assert.equal(unroutedOf(it)?.severity, 'action')
+  it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+  assert.equal(unroutedOf(it), undefined)
+})
+
+test('the failures that a new route leaves have their own times, also if they are unlisted', () => {
+  for (const scanned of [0, MAX_PATHS_PER_SENDER]) {
+    const it = new Recorded()
+    const scan = (path: string) =>
+      it.record(`PUT ${path}`, 'unmatched', 'refused', { headers: NO_TOKEN })
+    for (let i = 0; i < scanned; i++) scan(`/page${i}`)
+    const since = new Date(it.now + 1).toISOString()
+    for (let i = 0; i < 12; i++) it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
+    if (scanned > 0) scan('/last')
+    const until = new Date(it.now).toISOString()
+    it.now += 3_600_000
+    for (let i = 0; i < 100; i++)
+      it.record('PUT /v2/jobs/1', 'unmatched', 'refused', { sender: '10.0.0.2' })
+    it.recorder.follow()
+    it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+    const refused = unroutedOf(it)
+    assert.deepEqual([refused?.count, refused?.since, refused?.until], [12, since, until])
+  }
 })
 
 test('a route for the last of the unlisted writes does not end the failures of the others', () => {
