@@ -19,7 +19,8 @@ async function copyWhileRunning(t: TestContext, cli: string) {
   const copy = () => execFileSync('cp', ['-a', `${from}/.`, to])
   const proxy = await startProgram(t, url, { cli, folder: from })
   await write(proxy.port, 41)
-  copy()
+  // Only the store: the history may still be opening, and cp fails if its journal vanishes.
+  execFileSync('sh', ['-c', 'cp -a "$0"/fence.db* "$1"', from, to])
   await write(proxy.port, 42)
   const stop = () => {
     proxy.child.kill('SIGTERM')
