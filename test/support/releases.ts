@@ -5,13 +5,14 @@ import path from 'node:path'
 import { promisify } from 'node:util'
 import { CACHE } from '../deploy/tools.ts'
 
-/** How each release is built, without its type checks: the three builds of 0.1.0, then 0.2.0 and 0.3.0. */
+/** How each release is built, without its type checks: the three builds of 0.1.0, then 0.2.0 to 0.4.0. */
 const BUILDS = {
   '05c7c57': 'npx tsc --noCheck',
   '70fe8ff': 'npx tsc --noCheck -p src/client && node src/build.js',
   '9f8180e': 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
   c92f462: 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
   '85e58d5': 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
+  '3107613': 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
 }
 
 export type Release = keyof typeof BUILDS
@@ -19,7 +20,7 @@ export type Release = keyof typeof BUILDS
 /** The commits that were released, oldest first. */
 export const RELEASES = Object.keys(BUILDS) as readonly Release[]
 
-export const LAST_RELEASE: Release = '85e58d5'
+export const LAST_RELEASE: Release = '3107613'
 
 /** The releases that can share a store with this build. */
 export const REPLICA_RELEASES = RELEASES.filter((release) => release !== '05c7c57')

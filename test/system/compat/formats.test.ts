@@ -116,6 +116,7 @@ const SQLITE = [
   [6, '9f8180e'],
   [6, 'c92f462'],
   [6, '85e58d5'],
+  [6, '3107613'],
 ] as const
 
 for (const [version, commit] of SQLITE) {
