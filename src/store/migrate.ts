@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatDuration } from '../base/duration.ts'
-import { nextToken, type Token } from '../base/token.ts'
+import { nextToken, splitToken, type Token } from '../base/token.ts'
 import { CommandSession, retry } from './command-session.ts'
 import { OLDER_VERSION } from './maintenance.ts'
 import {
@@ -37,7 +37,7 @@ export interface Migrated {
 }
 
 /**
- * Copies marks, the issue floor, leases and their keys to another store, which may be in use. Its marks only
+ * Copies marks, both floors, leases and their keys to another store, which may be in use. Its marks only
  * rise, and its leases and key are kept. So a migration is idempotent, and must be repeated after a failure.
  * Until then, replicas refuse writes (migration-marker.ts). No other process may use `from`. Rejects with
  * a `StoreError`.
@@ -55,7 +55,7 @@ export async function migrate(
 ): Promise<Migrated> {
   // Runs of versions that stored no session metadata inherit this metadata.
   const { sessions: leftBehind } = await new CommandSession(from, COMMAND, settleMs).begin()
-  const { issueFloor } = await from.maintenance.status()
+  const { floor, issueFloor } = await from.maintenance.status()
   if (issueFloor !== undefined) {
     const { hasOlderVersion } = await retry(() => to.maintenance.status())
     if (hasOlderVersion) throw new StoreError(OLDER_VERSION)
@@ -91,8 +91,9 @@ export async function migrate(
     marks += rows.length
     if (marks % 10_000 < rows.length) report(`${marks} marks so far`)
   }
-  // Only now, because the floor would refuse the marks below it.
-  if (issueFloor !== undefined) await carryFloor(session, from, to, issueFloor, report)
+  // Only now, because the floors would refuse the marks below them.
+  if (floor !== undefined) await carryGeneration(session, to, floor, report)
+  if (issueFloor !== undefined) await carryIssueFloor(session, from, to, issueFloor, report)
 
   // Evict the interrupted attempts, also those of releases without a marker. They never had writes in flight. Until
   // now, they have blocked the replicas of earlier releases that started after them.
@@ -141,8 +142,30 @@ async function raiseAll(
   return ahead
 }
 
+/** Also raises the target's lower marks, because a running replica admits their owners until they rise. */
+async function carryGeneration(
+  session: CommandSession,
+  to: SharedStore,
+  floor: Token,
+  report: (message: string) => void,
+): Promise<void> {
+  const { generation } = splitToken(floor)
+  await retry(() => to.importGeneration(generation))
+  for await (const rows of to.maintenance.scan('')) {
+    const raises = rows.flatMap(({ scope, mark }) =>
+      mark < floor ? raiseOf(scope, floor, undefined) : [],
+    )
+    await raiseAll(session, to, raises)
+    // Renews the session during a long scan.
+    if (raises.length === 0) await session.commit({})
+  }
+  report(
+    `the old store was resumed, so the new one refuses tokens below generation ${generation} too, in every scope`,
+  )
+}
+
 /** Also raises the target's marks above the floor where the source may have pruned a higher one. */
-async function carryFloor(
+async function carryIssueFloor(
   session: CommandSession,
   from: Store,
   to: Store,

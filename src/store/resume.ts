@@ -1,4 +1,4 @@
-/** Lets replicas use a shared store again after it has lost marks. */
+/** Lets replicas use a shared store again after it has lost marks. `sqlite/resume.ts` does the same for a file. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatDuration } from '../base/duration.ts'
 import { addressOf, isMarker, maxSilenceMsOf, sessionTtlMsOf } from './metadata.ts'

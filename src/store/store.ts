@@ -258,6 +258,12 @@ export interface SharedStore extends Store {
    */
   resume(generation: bigint, silent: readonly Session[]): Promise<boolean>
 
+  /**
+   * Raises the lowest generation as `resume` does, and changes nothing else. A running replica learns of it in a
+   * scope only when that scope's mark is raised. Rejects with a `StoreError`.
+   */
+  importGeneration(generation: bigint): Promise<void>
+
   /** Stores up to `maxRaises` keys for `importedKey`. Rejects with a `StoreError`. */
   importKeys(keys: readonly ImportedKey[]): Promise<void>
 

@@ -8,6 +8,7 @@ import { migrate } from '../../src/store/migrate.ts'
 import { batches } from '../../src/store/pages.ts'
 import { prune, type PruneProgress, type PruneRequest } from '../../src/store/prune.ts'
 import { reset, type ResetRequest } from '../../src/store/reset.ts'
+import { resumeFile } from '../../src/store/sqlite/resume.ts'
 import { SqliteStore } from '../../src/store/sqlite/sqlite.ts'
 import type { SharedStore, Store } from '../../src/store/store.ts'
 import { temporaryFolder } from '../support/harness.ts'
@@ -226,6 +227,39 @@ export function sharedMaintenanceContract(open: (t: TestContext) => SharedStore)
     assert.equal((await leader.raise('/a', token('2.2'), { rises: false })).mark, undefined)
     await leader.raise('/a', token('9.9'), EXTERNAL)
     await assert.rejects(resetTo(store, '/a', '1.5'), /below 2\.0/)
+  })
+
+  test('a migration carries the lowest generation, and tells a running replica', async (t) => {
+    const [file, store] = [path.join(await temporaryFolder(t), 'fence.db'), open(t)]
+    await resumeFile({ path: file, create: true, generation: 2n, silenceMs: 0 }, ignore)
+    const running = await join(store)
+    await running.raise('/there', token('1.5'), EXTERNAL)
+    await migrate(await openSqlite(t, file), store, 0, ignore)
+
+    assert.deepEqual((await running.commit()).wanted, [{ scope: '/there', mark: token('2.0') }])
+    const { floor, issueFloor } = await store.maintenance.status()
+    assert.deepEqual([floor, issueFloor], [token('2.0'), undefined])
+    for (const scope of ['/there', '/unknown'])
+      assert.equal((await running.raise(scope, token('1.9'))).mark, token('2.0'))
+  })
+
+  test('the lowest generation survives the migration of an older store, a reset and a prune', async (t) => {
+    const [file, store] = [path.join(await temporaryFolder(t), 'fence.db'), open(t)]
+    await resumeFile({ path: file, create: true, generation: 1n, silenceMs: 0 }, ignore)
+    const source = await openSqlite(t, file)
+    const old = await join(source)
+    await old.raise('/leased', terms('id'), GRANTED)
+    await old.raise('/wrong', token('2.999'), EXTERNAL)
+    await resumeNow(store, 2n)
+    await migrate(source, store, 0, ignore)
+    assert.deepEqual(await store.leases(undefined, 10), [])
+    await assert.rejects(resetTo(store, '/wrong', '1.9'), /below 2\.0/)
+    await resetTo(store, '/wrong', '2.0')
+    await store.maintenance.prune([], token('1.1'))
+
+    const replica = await join(store)
+    for (const scope of ['/leased', '/wrong', '/unknown'])
+      assert.equal((await replica.raise(scope, token('1.9'))).mark, token('2.0'))
   })
 
   test('a reset refuses a running replica, and waits out a dead one', async (t) => {

@@ -197,11 +197,22 @@ export class MemoryStore implements SharedStore {
     this.#isHalted = false
     this.#key = randomBytes(KEY_BYTES)
     this.#imported.clear()
+    for (const scope of this.#scopes.values()) scope.lease = undefined
+    this.#raiseFloor(generation)
+    return true
+  }
+
+  async importGeneration(generation: bigint): Promise<void> {
+    await this.#open()
+    this.#raiseFloor(generation)
+  }
+
+  #raiseFloor(generation: bigint): void {
     const first = joinToken(generation, 0n)
     this.#floors = { ...this.#floors, floor: highest(this.#floors.floor, first) }
     for (const scope of this.#scopes.values()) {
-      scope.lease = undefined
       if (scope.mark < first) {
+        for (const presence of scope.presences.values()) presence.wanted = true
         Object.assign(scope, {
           mark: first,
           raisedAt: Date.now(),
@@ -210,7 +221,6 @@ export class MemoryStore implements SharedStore {
         })
       }
     }
-    return true
   }
 
   close(): Promise<void> {

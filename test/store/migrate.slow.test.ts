@@ -159,7 +159,7 @@ describe('the command store', () => {
       [unreachable, ['resume', '--generation', '1'], 1, /127\.0\.0\.1:1/],
       [
         {},
-        ['resume', '--generation', '1'],
+        ['migrate', '--from', '/none.db'],
         2,
         /store\.type is sqlite, which replicas cannot share/,
       ],

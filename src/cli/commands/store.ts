@@ -2,14 +2,16 @@
 import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
 import type { Config } from '../../config/config.ts'
-import { MAX_PART } from '../../base/token.ts'
+import { formatToken, joinToken, MAX_PART, splitToken } from '../../base/token.ts'
 import { crashSettleMs } from '../../config/settle.ts'
 import { INSTALLED_DATA } from '../../config/volume.ts'
-import { StoreError, type StoreEvents } from '../../store/store.ts'
+import { ignoreStoreError, StoreError, type StoreEvents } from '../../store/store.ts'
 import { migrate, type Migrated } from '../../store/migrate.ts'
 import { openShared, openStore, type SharedStoreConfig } from '../../store/open.ts'
 import { resume } from '../../store/resume.ts'
 import { restore, type Restored } from '../../store/sqlite/restore.ts'
+import { resumeFile } from '../../store/sqlite/resume.ts'
+import { AdminClient, CommandError, NotRunningError } from '../admin-client.ts'
 import { warningsTo, withInstalledData } from '../local-store.ts'
 
 export interface Host {
@@ -32,11 +34,15 @@ To move from one proxy to several replicas:
   4. Start the replicas with new.yaml. Do not start the old proxy again.`
 
 const CONFIG = ['--config <file>', 'the configuration of the replicas'] as const
+const DATA = [
+  '--data <directory>',
+  `where its SQLite store is (default: data, or else ${INSTALLED_DATA})`,
+] as const
 
 export function addStoreCommand(program: Command, host: Host): void {
   const store = program
     .command('store')
-    .description('prepare, fill or repair a store that replicas share')
+    .description('prepare or fill a store that replicas share, or resume any store after a loss')
     .addHelpText('after', AFTER_HELP)
   store
     .command('schema')
@@ -49,22 +55,23 @@ export function addStoreCommand(program: Command, host: Host): void {
   store
     .command('migrate')
     .description(
-      'copy marks, the issue floor, leases and keys from the file of a stopped proxy; can be repeated',
+      'copy marks, floors, leases and keys from the file of a stopped proxy; can be repeated',
     )
     .requiredOption('--from <file>', 'the store of the old proxy, such as data/fence.db')
     .option(...CONFIG)
     .action(({ config, from }: { config?: string; from: string }) => runMigrate(host, config, from))
   store
     .command('resume')
-    .description('resume writes after a shared store has lost marks; all leases end')
+    .description(
+      'lock all old owners out after a store has lost marks; the workers and token.max need the new generation, and all leases end',
+    )
     .requiredOption(
       '--generation <number>',
       'higher than the generation of any token so far; lower generations are refused from now on',
     )
-    .option(...CONFIG)
-    .action(({ config, generation }: { config?: string; generation: string }) =>
-      runResume(host, config, generation),
-    )
+    .option('--config <file>', 'the configuration of the proxy or its replicas')
+    .option(...DATA)
+    .action((flags: ResumeFlags) => runResume(host, flags))
 }
 
 export function addRestoreCommand(program: Command, host: Host): void {
@@ -75,7 +82,7 @@ export function addRestoreCommand(program: Command, host: Host): void {
     )
     .argument('<file>', 'what `fencing-proxy backup` has written')
     .option('--config <file>', 'the configuration of the proxy')
-    .option('--data <directory>', `where its store is (default: data, or else ${INSTALLED_DATA})`)
+    .option(...DATA)
     .action((file: string, { config, data }: { config?: string; data?: string }) =>
       runRestore(host, file, config, data),
     )
@@ -123,9 +130,9 @@ function describeRestored(restored: Restored, file: string, path: string): strin
   return [
     ...result,
     `LOST: marks that rose${time}. If tokens come from elsewhere than the proxy's leases, old owners of these scopes can write until newer ones have`,
-    'to lock them out, start the proxy and run, for each of these scopes: fencing-proxy raise SCOPE TOKEN. Or let all tokens begin a new generation: 1.42 instead of 42',
+    'to lock them out, the workers and token.max need a new generation N, above that of every token so far. Before you start the proxy, run with the same --config or --data: fencing-proxy store resume --generation N',
     // With only --data, the command does not know the proxy's settings.
-    'if the proxy runs with legacy: [bare-tokens], its leases are affected too: old holders can write, and lost tokens are issued again. Raise these scopes before workers connect',
+    'if the proxy runs with legacy: [bare-tokens], its leases are affected too: old holders can write, and lost tokens are issued again. Resume then too',
   ]
 }
 
@@ -208,26 +215,79 @@ function count(number: number, noun: string): string {
   return `${number} ${noun}${number === 1 ? '' : 's'}`
 }
 
-async function runResume(host: Host, file: string | undefined, text: string) {
+interface ResumeFlags {
+  readonly generation: string
+  readonly config?: string
+  readonly data?: string
+}
+
+async function runResume(host: Host, flags: ResumeFlags) {
+  const text = flags.generation
   const generation = /^[1-9][0-9]{0,18}$/.test(text) ? BigInt(text) : 0n
   if (generation === 0n || generation > MAX_PART) {
     host.fail('usage', `--generation must be a whole number from 1 to ${MAX_PART}, not "${text}"`)
     return
   }
-  const config = host.load(file)
+  const config = host.load(flags.config, flags.data)
   if (config === undefined) return
-  await withShared(host, config, async (storage, store) => {
-    const silenceMs = store.sessionTtlMs + crashSettleMs(config)
-    await resume(storage, { generation, silenceMs }, (message) => host.say(message))
-    for (const message of describeResumed(generation)) host.say(message)
-  })
+  host.say(describeNeeds(generation, config))
+  const report = (message: string) => host.say(message)
+  const { store, data } = withInstalledData(config)
+  if (store.type !== 'sqlite') {
+    await withShared(host, config, async (storage) => {
+      const silenceMs = store.sessionTtlMs + crashSettleMs(config)
+      await resume(storage, { generation, silenceMs }, report)
+      // Unlike a resume, this fails on the schema of an earlier release that the role may not update.
+      const status = await storage.maintenance.status().catch(ignoreStoreError)
+      const lowest = status?.floor === undefined ? generation : splitToken(status.floor).generation
+      describeResumed('replicas resume', generation, lowest).forEach(report)
+    })
+    return
+  }
+  try {
+    await refuseIfRunning(data)
+    // Without either flag, the proxy may well have a store of another type.
+    const create = flags.config !== undefined || flags.data !== undefined
+    const request = { path: store.path, create, generation, silenceMs: crashSettleMs(config) }
+    const lowest = await resumeFile(request, report)
+    describeResumed(`the proxy of ${store.path} can start`, generation, lowest).forEach(report)
+  } catch (error) {
+    if (!(error instanceof StoreError || error instanceof CommandError)) throw error
+    host.fail('failed', error.message)
+  }
 }
 
-function describeResumed(generation: bigint): string[] {
+/** The lock on the store does not show a proxy whose files were deleted or replaced. */
+async function refuseIfRunning(data: string): Promise<void> {
+  try {
+    await new AdminClient([{ path: data, from: 'data' }]).ask({ path: '/healthz' })
+  } catch (error) {
+    if (error instanceof NotRunningError) return
+    if (!(error instanceof CommandError)) throw error
+    throw new CommandError(
+      `a proxy may be running in ${data}, so nothing was changed: ${error.message}`,
+    )
+  }
+  throw new CommandError(
+    `a proxy is running in ${data}. It would go on admitting old tokens, so stop it first. Nothing was changed`,
+  )
+}
+
+function describeNeeds(generation: bigint, { token: { max } }: Config): string {
+  const workers = `the workers and token.max need generation ${generation}. Workers with external tokens must send ${generation}.42 instead of 42, for the locks that they take from now on`
+  return max === undefined || max > joinToken(generation, 0n)
+    ? `${workers}. If token.max is set, it must allow such tokens`
+    : `${workers}. token.max is ${formatToken(max)}, and refuses all of them: raise it to '${generation}.${splitToken(max).number}'`
+}
+
+/** `lowest` is the store's generation, which an earlier resume may have set above the `requested` one. */
+function describeResumed(outcome: string, requested: bigint, lowest: bigint): string[] {
+  const earlier = `an earlier resume has set generation ${lowest}, and nothing lowers it. The workers and token.max need that one, not ${requested}`
   return [
-    `replicas resume. Tokens that do not come from their leases must now be of generation ${generation} or higher: ${generation}.42`,
+    `${outcome}. Tokens of generations below ${lowest} are refused in every scope`,
+    ...(lowest > requested ? [earlier] : []),
     'all leases have ended, and none of their sealed tokens passes any more. The holders have to acquire new ones',
-    `only the generation stops old external tokens, and those of legacy: [bare-tokens]. If any was of generation ${generation} or higher, as after an earlier resume, stop the replicas and resume with a higher one`,
+    `only the generation stops old external tokens, and those of legacy: [bare-tokens]. If any was of generation ${lowest} or higher, as after an earlier resume, stop all proxies and resume with a higher one`,
   ]
 }
 

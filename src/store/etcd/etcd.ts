@@ -281,6 +281,10 @@ class EtcdStore implements SharedStore {
     return this.#recovery.resume(generation, silent)
   }
 
+  importGeneration(generation: bigint): Promise<void> {
+    return this.#recovery.importGeneration(generation)
+  }
+
   close(): Promise<void> {
     this.#closing.abort()
     this.#commits.close()

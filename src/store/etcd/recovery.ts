@@ -4,7 +4,7 @@ import { activeSince } from '../sessions.ts'
 import { KEY_BYTES, StoreError, type Inspection, type Session } from '../store.ts'
 import type { Send } from './link.ts'
 import { atLeast, numberIn, putEvicted, type Keys } from './records.ts'
-import { stateOf, writeState } from './state.ts'
+import { stateOf, writeState, type State } from './state.ts'
 import {
   found,
   get,
@@ -36,13 +36,22 @@ export class EtcdRecovery {
     return { isHalted: state.halted !== undefined, sessions }
   }
 
-  async halt(why: string): Promise<void> {
+  halt(why: string): Promise<void> {
+    return this.#changeState((state) => ({ ...state, halted: why }))
+  }
+
+  importGeneration(generation: bigint): Promise<void> {
+    const floor = joinToken(generation, 0n)
+    return this.#changeState((state) => ({ ...state, floor: atLeast(floor, state.floor) }))
+  }
+
+  async #changeState(change: (state: State) => State): Promise<void> {
     const keys = this.#keys
     for (let tries = 0; tries < MAX_TRIES; tries++) {
       const { state, stateRevision } = await this.#read()
       const { succeeded } = await this.#send({
         compare: [unchanged(keys.state, stateRevision)],
-        success: [put(keys.state, writeState({ ...state, halted: why }))],
+        success: [put(keys.state, writeState(change(state)))],
       })
       if (succeeded) return
     }

@@ -204,6 +204,10 @@ class PostgresStore implements SharedStore {
     return this.#recovery.resume(generation, silent)
   }
 
+  importGeneration(generation: bigint): Promise<void> {
+    return this.#recovery.importGeneration(generation)
+  }
+
   close(): Promise<void> {
     clearInterval(this.#heartbeat)
     this.#gate.stop()

@@ -69,6 +69,16 @@ export class PostgresRecovery {
     }, RESUME_MS)
   }
 
+  importGeneration(generation: bigint): Promise<void> {
+    const s = this.#quoted
+    return this.#connection.transaction(async (client) => {
+      // No commit that has read the old floor may create a mark afterwards.
+      await query(client, `LOCK TABLE ${s}.fence IN EXCLUSIVE MODE`)
+      const floor = String(joinToken(generation, 0n))
+      await query(client, `UPDATE ${s}.fence SET floor = greatest(floor, $1)`, [floor])
+    }, QUERY_MS)
+  }
+
   /** The new generation is above every token so far, so all pruned marks are below it. */
   async #replaceLostIssueFloor(client: pg.Client): Promise<void> {
     if (!(await hasTable(client, this.#schema, 'issue_floor'))) return

@@ -1,8 +1,9 @@
-/** Merges the marks of two SQLite stores, either of which may have been pruned. */
+/** Merges the marks of two SQLite stores, either of which may have been pruned or resumed. */
 import type { Database } from 'better-sqlite3'
 import { joinToken, splitToken } from '../../base/token.ts'
 import { mayBePruned } from '../maintenance.ts'
 import { isGrant } from '../metadata.ts'
+import { raiseGeneration, readGeneration } from './generation.ts'
 import { deleteScopes, raiseIssueFloor, readIssueFloor, RECORD_GRANT } from './maintenance.ts'
 import { STAMP } from './stamp.ts'
 
@@ -14,8 +15,9 @@ interface Row {
 }
 
 /**
- * The higher mark wins, and so does the higher issue floor. A store without a mark may have pruned any mark up
- * to its floor, so that floor wins against such a mark of the other store. Must run in a transaction of `target`.
+ * The higher mark wins, and so do the higher issue floor and the higher generation. A store without a mark may have
+ * pruned any mark up to its floor, so that floor wins against such a mark of the other store. Must run in a
+ * transaction of `target`.
  *
  * @returns how many marks were added or raised, and how many of the target's are higher or missing in the source
  */
@@ -43,6 +45,7 @@ export function mergeMarks(target: Database, source: Database): { taken: number;
   for (const grant of rowsOf('last_grants')) {
     if (find.get(grant.scope) !== undefined) recordGrant.run(grant)
   }
+  raiseGeneration(target, readGeneration(source) ?? 0n)
   const all = target.prepare<[], number>('SELECT count(*) FROM marks').pluck().get() ?? 0
   return { taken, kept: all - taken - equal }
 }

@@ -24,10 +24,9 @@ import {
 } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Database } from 'better-sqlite3'
+import Sqlite, { type Database } from 'better-sqlite3'
 import { formatDuration } from '../../base/duration.ts'
 import { codeOf } from '../../base/errors.ts'
-import { maxSilenceMsOf } from '../metadata.ts'
 import { backUp } from './backup.ts'
 import { MARKER_SUFFIX } from './complete.ts'
 import {
@@ -49,7 +48,9 @@ import {
   openLocated,
   type StoreLocation,
 } from '../legacy/sqlite/location.ts'
+import { raiseGeneration, readConfirmedGeneration } from './generation.ts'
 import { mergeMarks } from './merge-marks.ts'
+import { closeStore, END_LEASES, isLoss, longestSilenceMs } from './offline.ts'
 import { COMPLETE, inspectWal } from './wal.ts'
 import { StoreError } from '../store.ts'
 
@@ -110,6 +111,7 @@ export async function restore(
       }
     }
     const kept = target === 'incomplete' || target === 'mismatched' ? salvage(store, draft) : 0
+    salvageGeneration(store, draft)
     endFormerLeases(location)
     const isMoved = replace(store, draft, aside)
     const problem = wasMissing ? 'missing' : target
@@ -158,12 +160,6 @@ function endFormerLeases(location: StoreLocation): void {
   }
 }
 
-/** Records a clean stop. Opening the store has already moved all presences to `left_behind`. */
-function closeStore(db: Database): void {
-  db.exec('UPDATE run SET clean = 1, complete = 1')
-  db.close()
-}
-
 /**
  * Creates a store at `draft` with only the marks of `file`, which is not changed. All tokens count as spent,
  * because they may have been spent since the backup.
@@ -180,11 +176,7 @@ function copyMarks(file: string, draft: string, walBytes?: number) {
   if (existsSync(file + MARKER_SUFFIX)) copyWritable(file + MARKER_SUFFIX, draft + MARKER_SUFFIX)
   const { db } = openCopy(file, draft)
   try {
-    // The run that made the backup is among the earlier runs only if it had writes in flight at that moment.
-    const runs = db
-      .prepare<[], string | null>('SELECT about FROM run UNION SELECT about FROM earlier_runs')
-      .pluck()
-      .all()
+    const silenceMs = longestSilenceMs(db)
     const [marks, newest] = db
       .prepare<[], [number, number | null]>('SELECT count(*), max(raised_at) FROM marks')
       .raw()
@@ -199,7 +191,6 @@ function copyMarks(file: string, draft: string, walBytes?: number) {
       UPDATE run SET about = NULL;
       COMMIT;
     `)
-    const silenceMs = Math.max(...runs.map((about) => maxSilenceMsOf(about ?? '')))
     return { marks, newest: newest ?? undefined, silenceMs }
   } finally {
     closeStore(db)
@@ -233,7 +224,7 @@ const UNFIT: Readonly<Record<FileProblem, string>> = {
     'is of a version of fencing-proxy that this one does not know; use that version, or a newer one',
 }
 
-/** Raises the marks and the issue floor of `db` to those of the store `from`, and ends all leases. */
+/** Raises the marks and the floors of `db` to those of the store `from`, and ends all leases. */
 function takeMarks(db: Database, from: string): { taken: number; kept: number } {
   const { db: source } = openFile(from, false)
   try {
@@ -245,8 +236,6 @@ function takeMarks(db: Database, from: string): { taken: number; kept: number } 
     closeStore(source)
   }
 }
-
-const END_LEASES = 'DELETE FROM leases; DELETE FROM sealing_key'
 
 /**
  * Merges what is readable of a store whose `-wal` is lost, damaged or mismatched into the draft. Returns how many
@@ -271,6 +260,39 @@ function salvage(store: string, draft: string): number {
   return 0
 }
 
+/** Keeps the lowest generation of a store whose marks may be unreadable, if its main file still shows it. */
+function salvageGeneration(store: string, draft: string): void {
+  const generation = findGenerationIn(store)
+  if (generation === undefined) return
+  const { db } = openFile(draft, false)
+  try {
+    db.transaction(() => raiseGeneration(db, generation))()
+  } finally {
+    closeStore(db)
+  }
+}
+
+/** Reads the file under another name, because SQLite would change or apply the `-wal` beside it. */
+function findGenerationIn(store: string): bigint | undefined {
+  const alias = draftOf(store)
+  try {
+    keep(store, alias)
+    const db = new Sqlite(alias, { readonly: true })
+    try {
+      // Otherwise SQLite reads nothing of a file that is cut short.
+      db.unsafeMode().pragma('writable_schema = ON')
+      return readConfirmedGeneration(db)
+    } finally {
+      db.close()
+    }
+  } catch (error) {
+    if (/^SQLITE_(NOTADB|CORRUPT|ERROR)/.test(codeOf(error) ?? '')) return undefined
+    throw error
+  } finally {
+    removeDraft(alias)
+  }
+}
+
 /** Returns false if the store's marks cannot be read. */
 function tryToCopy(store: string, draft: string, walBytes: number): boolean {
   try {
@@ -280,13 +302,6 @@ function tryToCopy(store: string, draft: string, walBytes: number): boolean {
     if (isLoss(error)) return false
     throw error
   }
-}
-
-/** A file of another program or version may be intact, and must not be replaced. */
-function isLoss(error: unknown): error is StoreFileError {
-  return (
-    error instanceof StoreFileError && error.problem !== 'foreign' && error.problem !== 'unknown'
-  )
 }
 
 /** Puts an empty file in the place of a missing store. The proxy refuses that, but would create a missing one. */

@@ -5,7 +5,7 @@ import { MIGRATIONS } from '../legacy/sqlite/migrations.ts'
 /** "fenc" */
 export const APPLICATION_ID = 0x66656e63
 const SCHEMA_VERSION = 6
-/** The same tables, with an issue floor. Only the first prune sets it, so that builds without `prune` refuse the store. */
+/** The same tables, with an issue floor. Only a prune or a resume sets it, so that builds without `prune` refuse the store. */
 export const PRUNED_VERSION = 7
 
 /**
@@ -73,7 +73,7 @@ export const BEGIN_RUN = `
 `
 
 /**
- * Tables that older releases ignore. `issue_floor` has one row after the first prune. `last_grants` has the token
+ * Tables that older releases ignore. `issue_floor` has one row after a prune or a resume. `last_grants` has the token
  * of a scope's last lease, if something else has raised the mark since.
  */
 const ADDITIONS = `

@@ -1,7 +1,7 @@
 import { parentPort, type MessagePort } from 'node:worker_threads'
 import type { Database } from 'better-sqlite3'
 import { preloadSqliteDriver } from '../../base/sqlite-driver.ts'
-import { highest, joinToken, nextToken, splitToken, type Token } from '../../base/token.ts'
+import { joinToken, nextToken, splitToken, type Token } from '../../base/token.ts'
 import {
   firstToken,
   impliedMark,
@@ -25,15 +25,9 @@ import { backUp } from './backup.ts'
 import { checkpoint, closeComplete, trySetComplete } from './complete.ts'
 import { explain, reserveWal, type EarlierRuns, type OpenedFile } from './file.ts'
 import { FileWatch } from './file-watch.ts'
+import { readFloors } from './generation.ts'
 import { locateStore, openLocated } from '../legacy/sqlite/location.ts'
-import {
-  lowerMark,
-  pruneMarks,
-  readIssueFloor,
-  RECORD_GRANT,
-  scanMarks,
-  unusedMarks,
-} from './maintenance.ts'
+import { lowerMark, pruneMarks, RECORD_GRANT, scanMarks, unusedMarks } from './maintenance.ts'
 import { readImportedKeys, type ImportedKeys } from '../legacy/sqlite/merge.ts'
 import { STAMP } from './stamp.ts'
 
@@ -163,7 +157,7 @@ class Marks {
     this.#files = new FileWatch(path)
     this.#hasLeftBehind = earlier.length > 0
     this.#sql = prepare(db)
-    this.#floors = { issueFloor: readIssueFloor(db) }
+    this.#floors = readFloors(db)
     this.#scopes = this.#sql.count.get() ?? 0
   }
 
@@ -232,7 +226,7 @@ class Marks {
 
   #prune(marks: readonly ScopeMark[], floor: Token): number {
     const deleted = pruneMarks(this.#db, marks, floor)
-    this.#floors = { issueFloor: highest(this.#floors.issueFloor, floor) }
+    this.#floors = readFloors(this.#db)
     this.#scopes -= deleted
     this.#rowsSinceCheckpoint += deleted + 1
     return deleted
@@ -288,16 +282,19 @@ class Marks {
 
   #raise([scope, to, hasOlder, rises, spentBy, by]: RaiseTuple): RaisedTuple {
     const row = this.#sql.find.get(scope)
-    const from = row && joinToken(row[0], row[1])
+    const stored = row && joinToken(row[0], row[1])
+    // No stored mark is below the floor of a resume.
+    const from = stored ?? this.#floors.floor
     const lease = typeof to === 'bigint' ? undefined : to
-    const token = typeof to === 'bigint' ? to : this.#issue(scope, from, to)
+    const token = typeof to === 'bigint' ? to : this.#issue(scope, stored, to)
     if (token === undefined) return [undefined, undefined, false, false]
-    if (from === undefined && mayBePruned(token, this.#floors)) {
+    if (stored === undefined && mayBePruned(token, this.#floors)) {
       const mark = impliedMark(token, this.#floors)
       return [mark, mark, false, false, true]
     }
     if (from === undefined ? !rises : token < from || (token > from && !rises)) {
-      return [from, from, false, false]
+      const mark = stored ?? impliedMark(token, this.#floors)
+      return [mark, mark, false, false]
     }
     const presence = hasOlder ? OLDER_TOO : OF_THE_MARK
     let spent = false
@@ -314,8 +311,10 @@ class Marks {
       }
       const { generation, number } = splitToken(token)
       const now = Date.now()
-      this.#sql.rise.run(scope, generation, number, now, presence, spentBy ?? null, by ?? null)
-      if (from === undefined) this.#scopes += 1
+      // The floor already counted as the mark, so a raise to it has no raiser.
+      const raiser = token === from ? null : (by ?? null)
+      this.#sql.rise.run(scope, generation, number, now, presence, spentBy ?? null, raiser)
+      if (stored === undefined) this.#scopes += 1
     }
     if (lease !== undefined) {
       const now = Date.now()

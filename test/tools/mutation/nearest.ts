@@ -110,13 +110,21 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'store/sqlite/wal.slow',
     'store/legacy/sqlite/location.slow',
     'store/sqlite/restore.slow',
+    'store/sqlite/resume.slow',
   ],
+  'src/store/sqlite/resume.ts': ['store/sqlite/resume.slow', 'store/sqlite/resume-command.slow'],
+  'src/store/sqlite/generation.ts': ['store/sqlite/resume.slow'],
+  'src/store/sqlite/offline.ts': ['store/sqlite/resume.slow', 'store/sqlite/restore.slow'],
   'src/store/legacy/sqlite/merge.ts': [
     'store/legacy/sqlite/merge',
     'store/legacy/sqlite/location.slow',
   ],
-  'src/store/sqlite/merge-marks.ts': ['store/legacy/sqlite/merge', 'store/maintenance.slow'],
-  'src/store/sqlite/worker.ts': SQLITE_TESTS,
+  'src/store/sqlite/merge-marks.ts': [
+    'store/legacy/sqlite/merge',
+    'store/maintenance.slow',
+    'store/sqlite/resume.slow',
+  ],
+  'src/store/sqlite/worker.ts': [...SQLITE_TESTS, 'store/sqlite/resume.slow'],
   'src/store/reset.ts': ['store/reset', 'store/maintenance.slow'],
   'src/store/resume.ts': ['store/resume', 'store/unfinished'],
   'src/store/migrate.ts': [

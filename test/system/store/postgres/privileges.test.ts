@@ -27,6 +27,7 @@ describe('privileges in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
     await leader.raise('/b', token('99'))
     await leader.end()
     await resetTo(store, '/b', '50')
+    await store.importGeneration(1n)
     await store.halt('a test')
     await resumeNow(store, 1n)
   }

@@ -1,0 +1,63 @@
+/** What the tests of `store resume` with real programs share. */
+import assert from 'node:assert/strict'
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { join } from 'node:path'
+import type { TestContext } from 'node:test'
+import type { FileSettings } from '../../../src/config/config.ts'
+import { CLI } from '../../support/built.ts'
+import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
+import { startProgram, type Started } from '../../support/program.ts'
+
+/** One data directory, for proxies and commands of any version. Commands use the settings of the last start. */
+export async function siteOf(t: TestContext) {
+  const { url } = await startUpstream(t)
+  const folder = await temporaryFolder(t)
+  const config = ['--config', join(folder, 'config.json')]
+  const run = (args: readonly string[], cli = CLI) =>
+    new Promise<{ code: number; stderr: string }>((resolve) => {
+      execFile(process.execPath, [cli, ...args, ...config], (error, _, stderr) =>
+        resolve({ code: error === null ? 0 : Number(error.code), stderr }),
+      )
+    })
+  return {
+    url,
+    folder,
+    run,
+    start: (extra: Partial<FileSettings> = {}, cli = CLI) =>
+      startProgram(t, url, { cli, folder, settings: { fence: { settle: '100ms' }, ...extra } }),
+    /** Returns what the command has said. */
+    async succeed(args: readonly string[], cli = CLI): Promise<string> {
+      const { code, stderr } = await run(args, cli)
+      assert.equal(code, 0, stderr)
+      return stderr
+    },
+    /** Kills a resume to generation 1 during its wait of an hour. */
+    async interruptResume(): Promise<void> {
+      const env = { ...process.env, FENCING_PROXY_FENCE_SETTLE: '1h' }
+      const child = spawn(process.execPath, [CLI, ...RESUME, ...config], { env })
+      const closed = once(child, 'close')
+      let stderr = ''
+      child.stderr.on('data', (text: Buffer) => (stderr += String(text)))
+      try {
+        await until(() => stderr.includes('waits 1h'), 'the resume waits')
+      } finally {
+        child.kill('SIGKILL')
+        await closed
+      }
+    },
+  }
+}
+
+export const RESUME = ['store', 'resume', '--generation', '1']
+
+export async function stop({ child, ended }: Started): Promise<void> {
+  child.kill('SIGTERM')
+  assert.equal((await ended).code, 0)
+}
+
+/** Writes with the token to each job, and returns the values of `Fencing-Result`. */
+export async function resultsOf({ port }: Started, token: string, ...jobs: number[]) {
+  const responses = jobs.map((job) => write(port, token, { path: `/jobs/${job}/state` }))
+  return (await Promise.all(responses)).map(({ headers }) => headers['fencing-result'])
+}
