@@ -162,6 +162,11 @@ const CONDITIONS = {
     remedy:
       'Give this proxy a writable data directory of its own, and restart it. Fencing is not affected.',
   },
+  dataFolderLate: {
+    severity: 'warning',
+    summary: 'The data directory does not respond.',
+    remedy: 'Check its disk. The admin socket opens as soon as the directory responds.',
+  },
   tracesLost: {
     severity: 'warning',
     summary: 'Traces cannot be exported.',

@@ -49,6 +49,7 @@ import { ThrottledLog } from '../telemetry/throttled-log.ts'
 import { listenAddressesOf } from './addresses.ts'
 import type { Builders } from './builders.ts'
 import { readCertificates } from './certificates.ts'
+import { DataFolder } from './data-folder.ts'
 import { startErrorOf } from './errors.ts'
 import { reportHistory, reportReplica, reportTakeovers } from './events.ts'
 import { Recording } from './recording.ts'
@@ -107,9 +108,13 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     { metrics, log, refusals, conditions },
     host,
   )
+  // After the store, which makes the directories that it creates durable. Before the ports, which buffer uploads there.
+  const dataFolder = new DataFolder(config.data, build.clock, conditions)
+  if (!isDeferred) await dataFolder.respondsInTime()
   const tracing = await createTracing(config, conditions, refusals)
   const history = build.history({
     folder: config.data,
+    createsFolder: true,
     ...config.history,
     ...reportHistory(conditions),
   })
@@ -173,7 +178,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     pruner,
     recording,
     storeFiles,
-    admin,
+    admin: { ...admin, openSocket: () => dataFolder.openSocket(() => admin.openSocket()) },
     adminAddress: addresses.admin,
     peerClient,
     proxy,

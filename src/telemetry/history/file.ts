@@ -1,7 +1,8 @@
 import { chmodSync, closeSync, openSync, renameSync, rmSync, statSync, statfsSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
+import { makeFolderSync } from '../../base/folder.ts'
 import {
   HistoryError,
   type HistoryEntry,
@@ -29,6 +30,8 @@ const SCHEMA = 1
 
 export interface Limits {
   readonly folder: string
+  /** A command leaves a missing directory alone, because the proxy may run as another user. */
+  readonly createsFolder?: boolean
   readonly keepMs: number
   /** For the file and its `-wal`. */
   readonly maxBytes: number
@@ -62,6 +65,8 @@ export class HistoryFile {
   /** Detects that the file was replaced or deleted. */
   #inode: number | undefined
   #isInMemory = false
+  /** A directory that is deleted later is not created again: someone may be about to move it back. */
+  #mustCreateFolder: boolean
   #checkedAt = -Infinity
   /** How large the file may be now. */
   #allowed = Infinity
@@ -73,6 +78,7 @@ export class HistoryFile {
   constructor(limits: Limits, warned: Warned, recovered: () => void = () => undefined) {
     this.#limits = limits
     this.#path = join(limits.folder, 'history.db')
+    this.#mustCreateFolder = limits.createsFolder ?? false
     this.#warned = warned
     this.#recovered = recovered
   }
@@ -136,10 +142,16 @@ export class HistoryFile {
 
   get #table(): Table {
     if (this.#opened !== undefined) return this.#opened
-    const db = this.#isInMemory ? new Database(':memory:') : openFile(this.#path)
+    const db = this.#isInMemory ? new Database(':memory:') : this.#openFile()
     setUp(db)
     if (!this.#isInMemory) this.#inode = inodeOf(this.#path)
     return (this.#opened = new Table(db))
+  }
+
+  #openFile(): Database.Database {
+    if (this.#mustCreateFolder) makeFolderSync(resolve(this.#limits.folder))
+    this.#mustCreateFolder = false
+    return openFile(this.#path)
   }
 
   #check(): void {

@@ -93,11 +93,12 @@ class SqliteHistory implements History {
       warned,
       recovered,
       folder,
+      createsFolder = false,
       keepMs,
       maxBytes,
       startThread = startWorker,
     } = this.#settings
-    const thread = startThread({ folder, keepMs, maxBytes })
+    const thread = startThread({ folder, createsFolder, keepMs, maxBytes })
     let cause: unknown
     thread.on('message', (message: FromThread) => {
       if (message.kind === 'warned') warned(message.message, message.trouble)
