@@ -48,6 +48,8 @@ export async function startDav(t: TestContext): Promise<DavServer> {
         dav_methods PUT DELETE MKCOL COPY MOVE;
         dav_ext_methods PROPFIND OPTIONS;
         location ~ ^(.*)/moved$ { return 308 $1/target; }
+        location ~ /v1-301$ { return 301 /v2$uri/target; }
+        location ~ /v1-307$ { return 307 /v2$uri/target; }
       }
     }`,
   )

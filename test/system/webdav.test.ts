@@ -112,6 +112,14 @@ test(
       },
     )
 
+    await t.test('a write that is redirected out of the routes does not reach nginx', async () => {
+      for (const status of [301, 307]) {
+        const url = `${base.replace('127.0.0.1', 'localhost')}/dave/v1-${status}`
+        const { heads } = await curl(...token(41), '-L', '-X', 'PUT', '-d', 'late', url)
+        assert.match(heads, /Fencing-Result: unmatched/, heads)
+      }
+    })
+
     await t.test('curl -L under run follows a 308 through the fence', async (t) => {
       const { port } = await startProxy(t, nginx.url, { leases: {} })
       await mkdir(path.join(nginx.root, SCOPE), { recursive: true })

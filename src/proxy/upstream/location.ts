@@ -3,7 +3,7 @@
  * that follows one is not fenced. In response headers, they get the client's scheme and host.
  *
  * The port alone proves little. nginx puts its own behind the name in `Host`, but another service may have the same number
- * there. So such a URL changes only if a route fences its path, and nothing speaks for another service.
+ * there. So such a URL changes only if a write is likely to go there, and nothing speaks for another service.
  */
 import { unescape } from 'node:querystring'
 import type { Config } from '../../config/config.ts'
@@ -13,17 +13,18 @@ import { isTls } from '../../http/net/drop.ts'
 import type { Routes } from '../../routing/route.ts'
 import type { LocationMapper, Outgoing } from './exchange.ts'
 import type { ResponseHead } from './http1/parser.ts'
-import { gatewayHosts, isLoginStep, withPort } from './other-service.ts'
+import { beginsLogin, endsLogin, gatewayHosts, withPort } from './other-service.ts'
 import { clientScheme } from './scheme.ts'
 
 /** What precedes the URL, its scheme, its host and port, and the rest. */
-const URL_ALONE = /^()(https?:)?\/\/([^/?#\s]+)(.*)$/is
+const URL_ALONE = /^()(https?:|wss?:)?\/\/([^/?#\s]+)(.*)$/is
 const PATTERNS = new Map([
   ['location', URL_ALONE],
   ['content-location', URL_ALONE],
   ['refresh', /^([\d.]+[\s;,]+(?:url\s*=\s*)?['"]?)(https?:)?\/\/([^/?#\s'"]+)(.*)$/is],
 ])
 
+const WEBSOCKET = /^ws/i
 const REDIRECTS = new Set([301, 302, 303, 307, 308])
 const KEEP_METHOD = new Set([307, 308])
 const LOOPBACK = ['localhost', '127.0.0.1', '[::1]']
@@ -36,9 +37,10 @@ interface Link {
   /** The request's URL, as the client has spelled it. */
   readonly source: URL
   readonly headers: RequestHeaders
+  readonly status: number
   /** The client goes there by itself. */
   readonly isFollowed: boolean
-  /** It sends its write there again, with the same method and body. */
+  /** It sends its write there again. */
   readonly repeatsWrite: boolean
 }
 
@@ -95,7 +97,7 @@ export class Locations implements LocationMapper {
     const host = hostOf(req.url ?? '', headers)
     const own = `${clientScheme(headers, isTls(req.socket) ? 'https' : 'http')}:`
     const [, before = '', scheme = own, authority = '', rest = ''] = match
-    const origin = parseOrigin(scheme, authority)
+    const origin = parseOrigin(scheme.replace(WEBSOCKET, 'http'), authority)
     if (origin === undefined) return undefined
     // The client's own host is not the API. With https, it may be a TLS terminator that has not announced itself.
     if (host !== undefined && [own, 'https:'].some((one) => parseOrigin(one, host) === origin))
@@ -105,19 +107,21 @@ export class Locations implements LocationMapper {
     const source = urlAt(`${own}//${host ?? ''}`, path)
     const isRedirect = name === 'location' && REDIRECTS.has(status)
     const isFollowed = isRedirect || name === 'refresh'
-    const repeatsWrite = isRedirect && isSafe !== true && KEEP_METHOD.has(status)
-    const link = { target, source, headers, isFollowed, repeatsWrite }
+    const repeatsWrite = isRedirect && isSafe !== true && keepsMethod(status, req.method)
+    const link = { target, source, headers, status, isFollowed, repeatsWrite }
     if (!this.#origins.has(origin) && !this.#namesApiByPort(link)) return undefined
     if (isRedirect && isSafe === true && targetOf(target) === targetOf(source)) {
       this.#warn?.(loopWarning(origin))
       this.#warn = undefined
       return undefined
     }
-    return before + (host === undefined ? rest.replace(/^[/\\]*/, '/') : `${own}//${host}${rest}`)
+    if (host === undefined) return before + rest.replace(/^[/\\]*/, '/')
+    return `${before}${WEBSOCKET.test(scheme) ? own.replace('http', 'ws') : own}//${host}${rest}`
   }
 
-  #namesApiByPort({ target, source, headers, isFollowed, repeatsWrite }: Link): boolean {
+  #namesApiByPort(link: Link): boolean {
     if (this.#address === undefined) return false
+    const { target, source, headers, isFollowed, repeatsWrite } = link
     const { scheme, port, aliases } = this.#address
     const mayBeApi =
       portOf(target) === port &&
@@ -127,9 +131,17 @@ export class Locations implements LocationMapper {
     const isTarget = (host: string) => parseOrigin(target.protocol, host) === target.origin
     if (gatewayHosts(headers, source.hostname).some(isTarget)) return false
     if (isFollowed && addsSlash(source, target)) return true
-    // An API may use the same names for its parameters, so they must not take a write past the fence.
-    const isLogin = isFollowed && !repeatsWrite && isLoginStep(source, target)
-    return this.#rewritesPort && !isLogin && this.#isFenced(target.pathname)
+    if (!this.#rewritesPort || (isFollowed && this.#isLoginStep(link))) return false
+    return repeatsWrite || this.#isFenced(target.pathname)
+  }
+
+  /** An API may use the same names for its parameters, so a redirect that repeats a write needs more evidence. */
+  #isLoginStep({ source, target, status, repeatsWrite }: Link): boolean {
+    if (!repeatsWrite) return beginsLogin(source, target) || endsLogin(source, target)
+    const isTargetFenced = this.#isFenced(target.pathname)
+    // The usual response to an expired session is a 302, whatever the method is.
+    if (beginsLogin(source, target)) return !(isTargetFenced && KEEP_METHOD.has(status))
+    return endsLogin(source, target) && !isTargetFenced && !this.#isFenced(source.pathname)
   }
 
   /** Whether a route fences or observes some write to `path`. If the path is ambiguous, one may. */
@@ -141,6 +153,12 @@ export class Locations implements LocationMapper {
 
 function hasUrl(name: string): boolean {
   return name === 'location' || name === 'content-location' || name === 'refresh'
+}
+
+/** Whether a client that follows a redirect uses `method` again. Otherwise it changes to GET (RFC 9110, 15.4). */
+function keepsMethod(status: number, method: string | undefined): boolean {
+  if (KEEP_METHOD.has(status) || method === 'GET' || method === 'HEAD') return true
+  return status !== 303 && method !== 'POST'
 }
 
 function portOf({ protocol, port }: URL): string {

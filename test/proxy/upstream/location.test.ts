@@ -12,6 +12,8 @@ import {
   type Overrides,
 } from '../../support/harness.ts'
 
+const HANDSHAKE = { Connection: 'Upgrade', Upgrade: 'websocket' }
+
 /** The API responds with the headers in the query of a request, where PORT stands for its own port. */
 async function start(t: TestContext, host: string | undefined, overrides: Overrides = {}) {
   const api = await startUpstream(t, ({ res, url }, { port }) => {
@@ -95,7 +97,7 @@ test('Content-Location, Refresh and the response to a WebSocket handshake are ma
     const value = await mapped(refresh.replace('ORIGIN', 'http://api'), 'refresh')
     assert.equal(value, refresh.replace('ORIGIN', 'http://front:8080'))
   }
-  const handshake = { token: 1, headers: { Connection: 'Upgrade', Upgrade: 'websocket' } }
+  const handshake = { token: 1, headers: HANDSHAKE }
   assert.equal(await mapped('http://api/a', 'location', handshake), 'http://front:8080/a')
 })
 
@@ -208,20 +210,80 @@ test('a step of a login is kept, even if a route covers every path', async (t) =
   assert.equal(await isMapped(`http://front:PORT/new${query}`, { path: `/old${query}` }), true)
 })
 
-test('a redirect that repeats a write is mapped, whatever its parameters are', async (t) => {
-  const { isMapped } = await startRedirects(t, { routes: [EVERY_PATH] })
-  const ask = (method: string, status: string) => ({
-    method,
-    headers: { 'Fencing-Token': '1', 'X-Status': status },
+/** A request with a token, to which the API responds with `status`. */
+function redirected(method: string, status: number, path = '/jobs/17', headers = {}): Ask {
+  return { method, path, token: 1, headers: { 'X-Status': String(status), ...headers } }
+}
+
+test('a redirect that repeats a write is mapped, whatever the routes say about its path', async (t) => {
+  const { isMapped } = await startRedirects(t, {
+    routes: [
+      ROUTE,
+      { ...ROUTE, path: '/passed/{job}', mode: 'pass' },
+      { ...ROUTE, path: '/observed/{job}', mode: 'observe' },
+    ],
   })
-  for (const url of ['http://front:PORT/a?code=a&state=b', 'http://localhost:PORT/a?code=a']) {
-    for (const status of ['307', '308']) {
-      assert.equal(await isMapped(url, ask('POST', status)), true, url)
-      assert.equal(await isMapped(url, ask('GET', status)), false, url)
+  for (const path of ['/jobs/17', '/passed/17', '/observed/17']) {
+    for (const url of ['http://front:PORT/v2/jobs/17', 'http://localhost:PORT/passed/18']) {
+      const mapping = async (method: string, headers = {}) => {
+        const statuses: number[] = []
+        for (const status of [201, 301, 302, 303, 307, 308])
+          if (await isMapped(url, redirected(method, status, path, headers))) statuses.push(status)
+        return statuses
+      }
+      assert.deepEqual(await mapping('POST'), [307, 308])
+      assert.deepEqual(await mapping('PUT'), [301, 302, 307, 308])
+      assert.deepEqual(await mapping('DELETE'), [301, 302, 307, 308])
+      assert.deepEqual(await mapping('GET', HANDSHAKE), [301, 302, 303, 307, 308])
+      assert.deepEqual(await mapping('GET'), [])
     }
-    for (const status of ['302', '303'])
-      assert.equal(await isMapped(url, ask('POST', status)), false, url)
   }
+})
+
+test('a redirect that repeats a write is kept if something names another service', async (t) => {
+  const { proxy, isMapped } = await startRedirects(t)
+  const url = 'http://front:PORT/v2/jobs/17'
+  const viaGateway = redirected('PUT', 307, '/jobs/17', { 'X-Forwarded-Port': 'PORT' })
+  assert.equal(await isMapped(url, viaGateway), false)
+  assert.equal(await isMapped(url.replace('http', 'https'), redirected('PUT', 307)), false)
+  const { config } = proxy
+  await proxy.running.reload({ ...config, upstream: { ...config.upstream, rewritePort: false } })
+  assert.equal(await isMapped(url, redirected('PUT', 307)), false)
+})
+
+test('the parameters of a login keep a redirect only where they cannot be meant for the API', async (t) => {
+  const { isMapped } = await startRedirects(t, {
+    routes: [ROUTE, { ...ROUTE, path: '/login', mode: 'pass' }],
+  })
+  const [login, callback] = ['client_id=a&response_type=code', 'code=a&state=b']
+  for (const [method, status, from, to, expected] of [
+    ['POST', 307, '/login', `/authorize?${login}`, false],
+    ['POST', 307, '/login', `/callback?${callback}`, false],
+    ['PUT', 307, '/jobs/17', `/authorize?${login}`, false],
+    ['PUT', 302, '/jobs/17', `/jobs/18?${login}`, false],
+    ['POST', 302, '/jobs/17', `/jobs/18?${callback}`, false],
+    ['PUT', 303, '/jobs/17', `/jobs/18?${callback}`, false],
+    ['GET', 307, '/jobs/17', `/jobs/18?${callback}`, false],
+    ['POST', 307, '/jobs/17', `/jobs/18?${login}`, true],
+    ['POST', 308, '/login', `/jobs/18?${callback}`, true],
+    ['POST', 307, '/jobs/17', `/v2/jobs/17?${callback}`, true],
+    ['POST', 307, '/jobs/17', '/v2/jobs/17?code=a', true],
+    ['PUT', 302, '/jobs/17', `/v2/jobs/17?${callback}`, true],
+  ] as const) {
+    const mapped = await isMapped(`http://localhost:PORT${to}`, redirected(method, status, from))
+    assert.equal(mapped, expected, `${status} for ${method} ${from} to ${to}`)
+  }
+})
+
+test('a WebSocket URL is mapped, and stays one', async (t) => {
+  const { mapped } = await start(t, 'api')
+  const ask = { token: 1, headers: HANDSHAKE }
+  for (const origin of ['ws://api', 'WSS://api', 'ws://127.0.0.1:PORT', 'ws://front:PORT'])
+    assert.equal(await mapped(`${origin}/a`, 'location', ask), 'ws://front:8080/a', origin)
+  const headers = { 'X-Forwarded-Proto': 'https' }
+  assert.equal(await mapped('ws://api/a', 'location', { headers }), 'wss://front:8080/a')
+  for (const url of ['ws://other/a', 'wss://front:8080/a'])
+    assert.equal(await mapped(url, 'location', ask), url)
 })
 
 test("a gateway's public port is kept, even on a fenced path", async (t) => {
