@@ -15,7 +15,9 @@ export function normalize(outer: Schema, value: unknown): unknown {
     return isMapping(mapping) ? normalizeKeys(shape, mapping) : mapping
   }
   if (schema instanceof z.ZodArray) {
-    return asList(value)?.map((item) => normalize(schema.element, item)) ?? value
+    const hasPaths = 'path' in (shapeOf(unwrap(schema.element)) ?? {})
+    const items = asList(value, hasPaths ? splitPathList : splitList)
+    return items?.map((item) => normalize(schema.element, item)) ?? value
   }
   if (typeof value !== 'string' && typeof value !== 'number') return value
   const text = String(value)
@@ -58,10 +60,10 @@ function asMapping(schema: Schema, shape: Shape, value: unknown): unknown {
   return ['url', 'path', 'level'].includes(first) ? { [first]: value } : value
 }
 
-function asList(value: unknown): unknown[] | undefined {
+function asList(value: unknown, split: (text: string) => string[]): unknown[] | undefined {
   if (Array.isArray(value)) return value as unknown[]
   if (typeof value === 'number') return [value]
-  return typeof value === 'string' ? splitList(value) : undefined
+  return typeof value === 'string' ? split(value) : undefined
 }
 
 /**
@@ -91,4 +93,10 @@ export function splitPatterns(text: string): string[] {
     .trimStart()
     .split(/[,\n]\s*(?=\/)/)
   return patterns.map((pattern) => pattern.replace(/[ \t\r\n]+$/, ''))
+}
+
+/** Splits as `splitList` does, unless that would cut a pattern such as `/a,b` in two. */
+export function splitPathList(text: string): string[] {
+  const items = splitList(text)
+  return items.every((item) => item === '' || item.startsWith('/')) ? items : splitPatterns(text)
 }

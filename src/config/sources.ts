@@ -6,7 +6,7 @@ import { parseBoolean } from '../base/boolean.ts'
 import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
 import { readSettingsFile, type FileOptions, type SettingsFile } from './file.ts'
 import { isMapping, keysOf, type Key, type Schema } from './shape.ts'
-import { normalize, splitList, splitPatterns } from './normalize.ts'
+import { normalize, splitList, splitPathList, splitPatterns } from './normalize.ts'
 import { refusalOf, unexpandedPaths } from './unexpanded.ts'
 
 export interface Sources extends FileOptions {
@@ -207,7 +207,7 @@ function fromEnvironment(
     if (key !== undefined) {
       settings.push({ path: key.path, value: normalize(key.schema, text), from })
     } else if (name === SCOPE) {
-      settings.push({ path: ['routes'], value: routesOf(splitList(text)), from })
+      settings.push({ path: ['routes'], value: routesOf(splitPathList(text)), from })
     } else if (name === DECLARE) {
       settings.push({ path: ['routes'], value: routesDeclaring(splitList(text)), from })
     } else if (name === LEASES) {

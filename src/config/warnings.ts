@@ -98,11 +98,17 @@ function unknownQueryTypes({ routes }: Config): string[] {
 
 function misreadPaths({ routes }: Config): string[] {
   return routes.flatMap(({ path }, i) => {
-    const where = `routes[${i}].path ${path}`
-    if (path.includes('\ufffd')) return `${where} has invalid bytes. Save the file as UTF-8.`
-    if (!/,\/|\},\w+\//.test(path)) return []
-    return `${where} is one pattern with a literal comma. Give each pattern its own route, and begin it with /.`
+    const where = `routes[${i}].path`
+    if (path.includes('\ufffd')) return `${where} ${path} has invalid bytes. Save the file as UTF-8.`
+    const warning = commaWarning(path)
+    return warning === undefined ? [] : `${where} ${warning}`
   })
+}
+
+/** A warning if the pattern looks like a list of patterns. */
+export function commaWarning(path: string): string | undefined {
+  if (!/,[\s/]|\},\w+\//.test(path)) return undefined
+  return `${path} is one pattern with a literal comma. Give each pattern its own route, and begin it with /.`
 }
 
 function tinyBuffers({ fence, routes }: Config): string[] {

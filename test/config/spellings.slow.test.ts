@@ -110,6 +110,36 @@ test('--scope splits a list of patterns, and keeps a comma inside a segment', ()
   )
 })
 
+test('a comma inside a segment means the same in the flag, the variable and the file', () => {
+  for (const [text, paths] of [
+    ['/a,b/{id}', ['/a,b/{id}']],
+    ['/a,b/{id}, /c\n/d,e,', ['/a,b/{id}', '/c', '/d,e']],
+  ] as const) {
+    for (const { routes } of [
+      configOf(UPSTREAM, { flags: { scope: [text] } }),
+      configOf(UPSTREAM, { env: { FENCING_PROXY_SCOPE: text } }),
+      configOf(`${UPSTREAM}routes: ${JSON.stringify(text)}`),
+    ]) {
+      assert.deepEqual(
+        routes.map(({ path }) => path),
+        paths,
+      )
+    }
+  }
+})
+
+test('the variable takes a list in which only some patterns have quotes', () => {
+  const env = { FENCING_PROXY_SCOPE: '/a, "/b"' }
+  assert.deepEqual(configOf(UPSTREAM, { env }), configOf(`${UPSTREAM}routes: [/a, /b]`))
+})
+
+test('a list in which a pattern lacks its slash gets a warning', () => {
+  for (const FENCING_PROXY_SCOPE of ['/a/{a},b/{b}', '/a/{a}, b/{b}', '/a, b']) {
+    const config = configOf(UPSTREAM, { env: { FENCING_PROXY_SCOPE } })
+    assert.match(configWarnings(config).join(), /literal comma/)
+  }
+})
+
 test('the flag and the variable take the same lists of patterns', () => {
   const expected = configOf(`${UPSTREAM}routes: [/a, /b]`)
   for (const list of ['/a\r\n/b\r\n', ' /a  , /b ', '["/a", "/b"]', "'/a','/b'"]) {

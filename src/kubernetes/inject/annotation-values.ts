@@ -3,7 +3,7 @@ import * as z from 'zod'
 import { parseBoolean } from '../../base/boolean.ts'
 import { formatDuration, parseDuration } from '../../base/duration.ts'
 import { formatPath } from '../../config/errors.ts'
-import { normalize, splitList } from '../../config/normalize.ts'
+import { normalize, splitList, splitPathList } from '../../config/normalize.ts'
 import { routes } from '../../config/routes.ts'
 import { parseQuantity } from '../model/quantity.ts'
 
@@ -18,7 +18,10 @@ export function choice<const T extends readonly string[]>(...values: T) {
     .pipe(z.enum(values, message))
 }
 
-const list = z.string().transform((text) => splitList(text).filter((item) => item !== ''))
+const listOf = (split: (text: string) => string[]) =>
+  z.string().transform((text) => split(text).filter((item) => item !== ''))
+
+const list = listOf(splitList)
 
 /** Rewrites `1m30s` as `90s`, because a Pod may name the image of a release that reads only that. */
 export const duration = z.string().transform((text, context) => {
@@ -110,7 +113,7 @@ function errorsInRoutes(given: readonly object[]): string[] {
   return issues.map(({ path, message }) => `${formatPath(['routes', ...path])}: ${message}`)
 }
 
-export const scopes = list.superRefine((patterns, context) => {
+export const scopes = listOf(splitPathList).superRefine((patterns, context) => {
   const reasons = errorsInRoutes(patterns.map((path) => ({ path })))
   if (reasons.length === 0) return
   context.addIssue(

@@ -1,6 +1,7 @@
 /** Warns about the routes of a Pod's sidecar, injected or not. Pure. */
-import { splitList, splitPatterns } from '../../config/normalize.ts'
+import { splitList, splitPathList } from '../../config/normalize.ts'
 import { pathWarning } from '../../config/placeholders.ts'
+import { commaWarning } from '../../config/warnings.ts'
 import type { Container, Pod } from '../model/pod.ts'
 import { observes } from './pod-fence.ts'
 import { findSidecar } from './sidecar.ts'
@@ -19,9 +20,10 @@ export function patternWarnings(pod: Pod): string[] {
     valuesOf(sidecar, name)
       .flatMap(split)
       // Kubernetes reads $$ as $.
-      .flatMap((pattern) => pathWarning(pattern.trim().replaceAll('$$', '$')) ?? [])
+      .map((pattern) => pattern.trim().replaceAll('$$', '$'))
+      .flatMap((pattern) => pathWarning(pattern) ?? commaWarning(pattern) ?? [])
       .map((warning) => `${name} ${warning}`)
-  return [...warningsOf('scope', splitPatterns), ...warningsOf('declare', splitList)]
+  return [...warningsOf('scope', splitPathList), ...warningsOf('declare', splitList)]
 }
 
 /** The values of a repeatable flag, or else that of its variable. */

@@ -93,6 +93,16 @@ test('a placeholder of another framework in declare gets a warning', () => {
   }
 })
 
+test('scope keeps a comma inside a segment, with a warning if a slash may be missing', () => {
+  const { args } = containerOf(inject(podWith({ scope: '/a,b/{id}, /c' })).pod, 'fencing-proxy')
+  assert.deepEqual(args?.slice(-4), ['--scope', '/a,b/{id}', '--scope', '/c'])
+  for (const run of [runInject, runInjectCheck]) {
+    const said = (scope: string) => run(JSON.stringify(podWith({ scope })), FLAGS).messages.join()
+    assert.doesNotMatch(said('/a,b/{id}'), /comma/)
+    assert.match(said('/a/{a},b/{b}'), /literal comma/)
+  }
+})
+
 describe('an observing sidecar is not called fenced', () => {
   const observing = podWith({ declare: 'a', observe: 'true' })
   const injected = inject(observing).pod
