@@ -142,6 +142,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'store/maintenance.slow',
   ],
   'src/store/prune.ts': ['store/prune', 'store/maintenance.slow', 'cli/prune.slow'],
+  'src/admin/queries/uses.ts': ['admin/uses', 'admin/prune.slow'],
   'src/store/prune-floor.ts': ['store/prune-floor', 'store/maintenance.slow'],
   'src/store/pages.ts': ['store/migrate', 'store/maintenance.slow'],
   'src/store/sqlite/maintenance.ts': [
