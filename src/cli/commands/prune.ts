@@ -33,8 +33,10 @@ Examples, with leases and with external tokens:
   fencing-proxy prune /jobs/ --unused-for 30d --below 4200 --dry-run
 
 For --below, take the token of the oldest lock that is still held, or of the
-oldest unfinished job, in any scope, even outside the prefix. All scopes must
-share one counter. A token that is too high can lock owners out for good.
+oldest job that can still run, in any scope, even outside the prefix. Count
+failed and cancelled jobs that may be retried. Use the token that the owner
+got: a renewed Kubernetes Lease shows a higher number. All scopes must share
+one counter. A token that is too high can lock owners out for good.
 
 Old tokens of a pruned scope stay stale, and it can have a new owner.
 The first prune changes the store's format. Releases from 0.2.0 on can open it.`

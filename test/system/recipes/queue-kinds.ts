@@ -99,6 +99,7 @@ export const PG_BOSS: Queue = {
   worker: () => [PRINTS_ERRORS, ['batchSize: 1', 'batchSize: 1, pollingIntervalSeconds: 0.5']],
   hasRetry: true,
   operator: `
+    import assert from 'node:assert/strict'
     import { PgBoss } from 'pg-boss'
     const boss = await new PgBoss({ connectionString: process.env.DATABASE_URL, monitorIntervalSeconds: 1 }).start()
     const sql = (text) => boss.getDb().executeSql(text)
@@ -110,6 +111,8 @@ export const PG_BOSS: Queue = {
       await reaches('retry', () => boss.supervise('reports'))
     }
     const retry = () => boss.retry('reports', ${ID})
+    const cancel = () => boss.cancel('reports', ${ID})
+    const resume = () => boss.resume('reports', ${ID})
     const remove = () => boss.deleteJob('reports', ${ID})`,
 }
 

@@ -12,7 +12,7 @@ import {
   type Queue,
 } from './queue-kinds.ts'
 import { startQueue } from './queues.ts'
-import { isInstalled } from './recipe.ts'
+import { isInstalled, readRecipe } from './recipe.ts'
 import type { Change } from './script.ts'
 
 function needs(queue: Queue) {
@@ -77,6 +77,38 @@ describe('job queue recipes', { concurrency: 2, timeout: 900_000 }, () => {
         const last = kind.hasRetry ? '2.4 next' : '3.1 next'
         assert.deepEqual(queue.writes(), ['2.1 next', '2.2 next', '2.3 next', last])
         await assertNameHasMark(queue.port)
+      },
+    )
+  }
+
+  for (const kind of [PG_BOSS, OLDER_PG_BOSS]) {
+    test(
+      `${kind.name}: the token for a prune counts the jobs that can run again`,
+      needs(kind),
+      async (t) => {
+        const queue = await startQueue(t, kind)
+        const query = JSON.stringify(readRecipe('pg-boss-below'))
+        const lowestIs = (generation: number) =>
+          `sql(${query}).then(({ rows }) => assert.equal(Number(rows[0].generation), ${generation}))`
+        await queue.enqueue()
+        await queue.operate(
+          lowestIs(1),
+          'cancel()',
+          'reaches("cancelled")',
+          lowestIs(1),
+          'resume()',
+        )
+        queue.api.status = 500
+        await queue.startWorker('next')
+        await queue.operate('reaches("failed")', lowestIs(1))
+        queue.api.status = 200
+        await queue.operate('retry()', 'reaches("completed")', lowestIs(2))
+        assert.equal(queue.writes().at(-1), '1.4 next')
+        await queue.operate(
+          'retry()',
+          'resume()',
+          'state().then((now) => assert.equal(now, "completed"))',
+        )
       },
     )
   }
