@@ -35,8 +35,8 @@ idleTimeout: 75s
 # The limit for the target and the headers of a request. A larger request gets a 431.
 maxHeaderSize: 64KB
 
-# After SIGTERM, /readyz responds 503 for this long before the stop begins. Give a load balancer that
-# polls /readyz enough time to notice.
+# After SIGTERM, /readyz responds 503 for this long before the stop begins. Set it only for replicas behind a
+# load balancer that polls /readyz. It does harm with SQLite and leases, and in a Kubernetes sidecar.
 shutdownDelay: 0s
 
 # How long a stop waits for writes to end. If some take longer, the stop is not clean, and after the

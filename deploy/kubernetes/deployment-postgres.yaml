@@ -39,6 +39,7 @@ spec:
             - --admin=[::]:9901
             - --data=/var/lib/fencing-proxy
           env:
+            - { name: FENCING_SIDECAR, value: 'true' }
             - { name: FENCING_PROXY_STORE_TYPE, value: postgres }
             - { name: FENCING_PROXY_STORE_SCHEMA, value: jobs_api }
             - { name: FENCING_PROXY_STORE_SECRET, value: /run/store }

@@ -41,6 +41,7 @@ spec:
             - --admin=[::]:9901
             - --data=/var/lib/fencing-proxy
           env:
+            - { name: FENCING_SIDECAR, value: 'true' }
             - { name: FENCING_VOLUME_ROOT, value: /mnt/fence-volume }
           ports:
             - { name: fence-http, containerPort: 8080 }

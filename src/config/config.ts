@@ -37,6 +37,7 @@ import { HEADER_NAME, parseScope } from './pattern.ts'
 import { withoutPassword } from './postgres-url.ts'
 import { hasOwnScope, optionalRoutes, routes, scopeOf, statuses } from './routes.ts'
 import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
+import { SIDECAR_VARIABLE } from './shutdown-delay.ts'
 import { gather, type Sources } from './sources.ts'
 import { store } from './store.ts'
 import { clientTls, serverTls } from './tls.ts'
@@ -48,6 +49,8 @@ export type Config = DeepReadonly<ReturnType<typeof complete>> & {
   readonly observe?: { readonly unmatchedWrites: 'reject' | 'pass' }
   /** The flag or variable because of which the routes of the file have no effect. */
   readonly routesReplacedBy?: string
+  /** The proxy is a Kubernetes sidecar, which the kubelet stops after its app. */
+  readonly isSidecar?: true
 }
 export type Route = Config['routes'][number]
 
@@ -85,6 +88,7 @@ export function loadConfig(sources: Sources): Loaded {
       ...complete(settings),
       ...(observe && { observe: { unmatchedWrites } }),
       ...(routesReplacedBy !== undefined && { routesReplacedBy }),
+      ...(sources.env[SIDECAR_VARIABLE] === 'true' && { isSidecar: true }),
     },
     // Computed on demand, because it is only used for display.
     get settings() {

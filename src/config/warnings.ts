@@ -5,6 +5,7 @@ import { formatDuration } from '../base/duration.ts'
 import { legacyWarnings } from './legacy.ts'
 import { findPlaceholder, pathWarning, scopeWarning } from './placeholders.ts'
 import { longestWaitMs } from './settle.ts'
+import { leasesDelayWarning, sidecarDelayWarning } from './shutdown-delay.ts'
 import { findUnexpanded, unexpandedPaths } from './unexpanded.ts'
 
 const NO_CLIENTS =
@@ -24,6 +25,7 @@ export function configWarnings(config: Config): string[] {
     ...misreadPaths(config),
     ...unknownQueryTypes(config),
     ...shortTakeoverTimeout(config),
+    ...harmfulDelay(config),
     ...tinyBuffers(config),
     ...replacedHost(config),
     ...(config.clients?.length === 0 ? [NO_CLIENTS] : []),
@@ -99,7 +101,8 @@ function unknownQueryTypes({ routes }: Config): string[] {
 function misreadPaths({ routes }: Config): string[] {
   return routes.flatMap(({ path }, i) => {
     const where = `routes[${i}].path`
-    if (path.includes('\ufffd')) return `${where} ${path} has invalid bytes. Save the file as UTF-8.`
+    if (path.includes('\ufffd'))
+      return `${where} ${path} has invalid bytes. Save the file as UTF-8.`
     const warning = commaWarning(path)
     return warning === undefined ? [] : `${where} ${warning}`
   })
@@ -126,4 +129,11 @@ function shortTakeoverTimeout(config: Config): string[] {
   return [
     `fence.takeoverTimeout is ${formatDuration(takeoverTimeoutMs)}, but a new owner may have to wait ${formatDuration(waitMs)} for an older write. It then gets a 503 and has to try again. Remove the setting, or choose a longer time.`,
   ]
+}
+
+function harmfulDelay({ shutdownDelayMs, isSidecar, store, leases }: Config): string[] {
+  if (shutdownDelayMs === 0) return []
+  if (isSidecar === true) return [sidecarDelayWarning(shutdownDelayMs)]
+  const renewsAlone = store.type === 'sqlite' && leases !== undefined
+  return renewsAlone ? [leasesDelayWarning(shutdownDelayMs)] : []
 }

@@ -69,7 +69,8 @@ export function injectManifests(inputs: readonly Input[], settings: Injector): R
     if (changes.length > 0) edits.set(place, (object) => applyChanges(object, changes))
   }
   if (report.reasons.length > 0) return { kind: 'refused', reasons: report.reasons }
-  return { kind: 'injected', yaml: writeObjects(inputs, edits), warnings: report.warnings }
+  const warnings = [...report.warnings, ...cluster.delays.warnings()]
+  return { kind: 'injected', yaml: writeObjects(inputs, edits), warnings }
 }
 
 interface Report {

@@ -60,6 +60,7 @@ const OTHERS: Table<Omit<Config, 'routes' | 'token' | 'fence'>> = {
   // It has changed the modes of the routes, and `unmatchedWrites`.
   observe: MAY_DIFFER,
   routesReplacedBy: MAY_DIFFER,
+  isSidecar: MAY_DIFFER,
   listen: MAY_DIFFER,
   tls: MAY_DIFFER,
   advertise: MAY_DIFFER,

@@ -71,6 +71,22 @@ describe('settle', () => {
     assert.match(configWarnings(short).join(), /takeoverTimeout is 30s, but .* wait 65s/)
   })
 
+  test('shutdownDelay gets a warning with SQLite and leases, and in a sidecar', () => {
+    const warningsOf = (settings: object, env = {}) =>
+      configWarnings(configOf(load({ ...NEEDED, shutdownDelay: '5s', ...settings }, { env })))
+    const sidecar = { FENCING_SIDECAR: 'true' }
+    const shared = {
+      store: { type: 'etcd', endpoints: ['http://127.0.0.1:2379'] },
+      fence: { settle: '1s' },
+      advertise: '127.0.0.1:8080',
+    }
+    assert.match(warningsOf({ leases: {} }).join(), /^shutdownDelay is 5s.* lose their leases/)
+    assert.match(warningsOf(shared, sidecar).join(), /^shutdownDelay is 5s.* kubelet/)
+    assert.deepEqual(warningsOf({}), [])
+    assert.deepEqual(warningsOf({ ...shared, leases: {} }), [])
+    assert.deepEqual(warningsOf({ leases: {}, shutdownDelay: '0s' }, sidecar), [])
+  })
+
   test('wrong statuses, and keys that a route would ignore, are refused', () => {
     for (const status of [99, 101, 600, 202.5, '5xx']) {
       assert.equal(errorOf(withRoutes({ settleAfter: [status] })).path, 'routes[0].settleAfter[0]')

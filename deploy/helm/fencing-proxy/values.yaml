@@ -44,7 +44,7 @@ config: {}
 # /run/client-keys. A changed key needs no restart.
 clientKeys: []
 
-# How long a stop waits for writes to end. The Pod's grace period also covers config.shutdownDelay.
+# How long a stop waits for writes to end. The Pod's grace period is longer.
 shutdownSeconds: 30
 
 # Parallel lets an upgrade or a rollback replace a Pod that is not ready. Kubernetes cannot change it afterwards.

@@ -93,7 +93,7 @@ export function checkManifests(inputs: readonly Input[], injector: Injector): Ch
   for (const finding of findBypasses(cluster, fenced)) findings.push(finding)
   const enforcing = fenced.filter(({ observes }) => !observes)
   const asking = enforcing.filter(({ pendingInjection }) => pendingInjection).length
-  const warnings = cluster.notes
+  const warnings = [...cluster.notes, ...cluster.delays.warnings()]
   return { kind: 'checked', fenced: enforcing.length - asking, asking, findings, warnings }
 }
 

@@ -9,6 +9,7 @@ import {
   type Container,
   type Pod,
 } from '../model/pod.ts'
+import { Delays } from './delays.ts'
 import { decide, refusalOf, risksOf } from '../inject/patch.ts'
 import { patternWarnings } from '../inject/route-warnings.ts'
 import { asksForFence, type Injector } from '../inject/settings.ts'
@@ -175,6 +176,7 @@ export class Cluster {
   readonly warnings: (Warning & { readonly object: string })[] = []
   /** What is probably wrong, but may be intended. */
   readonly notes: string[] = []
+  readonly delays = new Delays()
   readonly #injector: Injector | undefined
 
   /** With an injector, a manifest's Pods are added as it would make them. Otherwise, as they are. */
@@ -186,6 +188,7 @@ export class Cluster {
   add(object: Manifest, place: Place): string | undefined {
     const { kind, apiVersion, metadata, spec, ports, endpoints } = object
     const named = { label: nameOf(object), namespace: metadata?.namespace || 'default', place }
+    if (kind === 'ConfigMap') this.delays.addConfigMap(object, named.namespace)
     const group = KINDS.get(kind)
     if (group === undefined) return this.#addPods(object, named)
     if (typeof apiVersion === 'string' && groupOf(apiVersion) !== group) return undefined
@@ -221,6 +224,7 @@ export class Cluster {
     const pod = live ? template.pod : this.#preview(object, template.pod, template.claimTemplates)
     const fence = readFence(pod)
     if (fence !== undefined) this.#note(object, patternWarnings(pod))
+    this.delays.addPod(pod, named.label, named.namespace)
     const prefix = this.#injector?.prefix
     this.subjects.push({
       label: named.label,

@@ -1,4 +1,5 @@
 /** The containers that are added to a Pod: the sidecar, and the one that redirects. Pure. */
+import { SIDECAR_VARIABLE } from '../../config/shutdown-delay.ts'
 import { INSTALLED_DATA, VOLUME_ROOT_VARIABLE } from '../../config/volume.ts'
 import { parseQuantity } from '../model/quantity.ts'
 import { POD_IP_VARIABLE } from './app-address.ts'
@@ -140,6 +141,8 @@ function settingsOf(wanted: PodSettings) {
     [STORE.prefix]: store === 'etcd' ? `/fencing/${name}/` : undefined,
     [STORE.secret]: store === 'sqlite' ? undefined : SECRET_FOLDER,
     [VOLUME_ROOT_VARIABLE]: store === 'sqlite' ? VOLUME_ROOT : undefined,
+    // Only a ConfigMap can set shutdownDelay, and the webhook does not see it. So the proxy has to warn.
+    [SIDECAR_VARIABLE]: wanted.config === undefined ? undefined : 'true',
     // The data folder has a limit then, and the history has to fit.
     FENCING_PROXY_HISTORY_MAX_SIZE: store === 'sqlite' ? undefined : '64MB',
     FENCING_PROXY_FENCE_SETTLE: settle,
@@ -249,7 +252,7 @@ export function rewrite(present: Container, ours: Container): Container {
   const env = (present.env ?? []).filter(
     ({ name }) =>
       !name.startsWith('FENCING_PROXY_') &&
-      ![VOLUME_ROOT_VARIABLE, POD_IP_VARIABLE].includes(name) &&
+      ![VOLUME_ROOT_VARIABLE, POD_IP_VARIABLE, SIDECAR_VARIABLE].includes(name) &&
       !named(ours.env, name),
   )
   const mounts = (present.volumeMounts ?? []).filter(

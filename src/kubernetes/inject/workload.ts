@@ -7,6 +7,7 @@ import { isMapping } from '../model/values.ts'
 import { routeWarnings } from './route-warnings.ts'
 import { warnOfClass } from './resources.ts'
 import { CHECK_COMMAND, type Injector } from './settings.ts'
+import { variableDelayWarnings } from './shutdown-delay.ts'
 import { findSidecar } from './sidecar.ts'
 import { readFence, takesOverName } from './pod-fence.ts'
 
@@ -128,10 +129,12 @@ export function findWarnings(object: Manifest, injector: Injector): string[] {
   if (template.kind !== 'template' || object.kind === 'Pod') return []
   const decision = decide(template.pod, injector, template.claimTemplates)
   const warnings = warningsOf(object, template.pod, decision, injector)
+  const pod = decision.kind === 'injected' ? decision.pod : template.pod
   const messages = [
     ...warnings.map(({ message }) => message),
     ...risksOf(decision, injector),
-    ...routeWarnings(decision.kind === 'injected' ? decision.pod : template.pod),
+    ...routeWarnings(pod),
+    ...variableDelayWarnings(pod),
   ]
   if (decision.kind !== 'injected' || refusalOf(decision, injector) !== undefined) return messages
   // The warnings for a Pod reach only its controller.

@@ -17,7 +17,7 @@ import { assertFencesByName, assertObserves, NAMES } from '../../deploy/behaviou
 import { startContainer } from '../../deploy/container.ts'
 import { at, ofKind, readObjects, type KubernetesObject } from '../../deploy/objects.ts'
 import { assertValid } from '../../deploy/schema.ts'
-import { helm, lackingTools } from '../../deploy/tools.ts'
+import { helm, lackingTools, provide, runTool } from '../../deploy/tools.ts'
 import { containerOf, parsePod } from '../../kubernetes/inject/samples.ts'
 import { runInjectCheck } from '../../kubernetes/texts.ts'
 import { CLI } from '../../support/built.ts'
@@ -129,6 +129,20 @@ describe('the chart of the gateway', { skip }, () => {
     for (const [delay, grace] of Object.entries({ 0: 45, '20s': 65, '1m0.5s': 106 })) {
       const set = ofKind(await render(`config.shutdownDelay=${delay}`), 'StatefulSet')
       assert.equal(at(set, 'spec.template.spec.terminationGracePeriodSeconds'), grace, delay)
+    }
+  })
+
+  test('warns of shutdownDelay if it has leases', async () => {
+    for (const [values, warns] of [
+      ['config.shutdownDelay=5s,leases=true', true],
+      ['config.shutdownDelay=5s,config.leases.maxTtl=1h', true],
+      ['config.shutdownDelay=5s,config.leases=false', false],
+      ['config.shutdownDelay=0s,leases=true', false],
+    ] as const) {
+      const flags = ['--dry-run=client', '--set', [...NEEDED, values].join()]
+      // Helm 3 needs a cluster even for a dry run.
+      const output = await runTool(provide('helm', '4.2.0'), ['install', 'a', CHART, ...flags])
+      assert.equal(output.includes('Remove config.shutdownDelay'), warns, values)
     }
   })
 
