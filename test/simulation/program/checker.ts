@@ -73,6 +73,8 @@ export class Checker {
   readonly #disruptions: { readonly from: number; readonly to: number }[] = []
   /** Until when an operator may have ended leases. */
   readonly #revocations: { to: number }[] = []
+  /** The first token of the generation, once the store was resumed. */
+  #floor: Token | undefined
 
   constructor(trace: Trace, now: () => number) {
     this.#trace = trace
@@ -99,6 +101,7 @@ export class Checker {
   received(write: Write, owned: readonly Ownership[]): () => void {
     if (write.kind !== 'fenced') return () => undefined
     for (const { scope, token } of owned) {
+      this.#checkGeneration(write.name, token)
       const newest = this.#newest.get(scope)
       const message = `the API received ${write.name} with ${formatToken(token)} after ${newest?.name} with a newer token`
       this.#trace.check(
@@ -138,6 +141,12 @@ export class Checker {
     this.leastWait.check(name, (_, owned) =>
       owned.some((one) => one.scope === scope && one.token < token),
     )
+  }
+
+  #checkGeneration(name: string, token: Token): void {
+    if (this.#floor === undefined) return
+    const message = `${name} has the token ${formatToken(token)}, after a resume at ${formatToken(this.#floor)}`
+    this.#trace.check(18, token >= this.#floor, message, name)
   }
 
   #checkNames({ name }: Write, [own]: readonly Ownership[]): void {
@@ -192,6 +201,7 @@ export class Checker {
 
   granted(lease: Ownership): void {
     const { name, scope, token } = lease
+    this.#checkGeneration(name, token)
     const others = this.leases.filter((one) => one.scope === scope && one.lease !== lease.lease)
     const twin = others.find((one) => one.token === token)
     const twice = `${formatToken(token)} was issued twice`
@@ -233,6 +243,11 @@ export class Checker {
     const revocation = { to: Infinity }
     this.#revocations.push(revocation)
     return () => void (revocation.to = this.#now())
+  }
+
+  /** `store resume` has stored the generation that begins with `floor`. */
+  resumed(floor: Token): void {
+    this.#floor = floor
   }
 
   /** `reset` has lowered a mark. */

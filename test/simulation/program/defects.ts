@@ -18,6 +18,8 @@ export interface Defect {
   readonly builders?: Partial<Builders>
   /** Wraps the store of each replica. */
   readonly store?: (store: Store) => Store
+  /** SQL that undoes a part of SQLite's resume. */
+  readonly afterResume?: string
   /** Only the history of `pruning.ts` can find it. */
   readonly isInPruning?: true
 }
@@ -110,4 +112,8 @@ export const DEFECTS: Readonly<Record<string, Defect>> = {
   'last-settle-at-stop': { builders: { barrier: (...args) => new RecordingLastSettle(...args) } },
   'new-ttl-forgotten': { store: forgettingNewTtl },
   'floor-admits-its-token': { store: admittingTheFloor, isInPruning: true },
+  'generation-in-known-scopes': {
+    afterResume: 'DROP TABLE lowest_generation; DELETE FROM issue_floor; PRAGMA user_version = 6',
+  },
+  'resume-forgets-its-wait': { afterResume: 'DELETE FROM earlier_runs; DELETE FROM left_behind' },
 }

@@ -29,10 +29,21 @@ export class Disk {
     this.#machine = machine
   }
 
+  /** It changes with each crash. */
+  get path(): string {
+    return join(this.#folder, 'store.db')
+  }
+
+  /** Deletes the files of a store that is not open. */
+  erase(): void {
+    rmSync(this.#folder, { recursive: true })
+    mkdirSync(this.#folder)
+  }
+
   /** Opens the store in the current process. */
   open(health: Health, events: StoreEvents): Promise<OpenedStore> {
     keepStoreThread(this.#startThread(health))
-    return openStore({ type: 'sqlite', path: join(this.#folder, 'store.db'), create: true }, events)
+    return openStore({ type: 'sqlite', path: this.path, create: true }, events)
   }
 
   /**

@@ -62,7 +62,6 @@ const ALTERNATIVES: readonly (readonly [Feature, Feature])[] = [
 const NEEDS: Readonly<Partial<Record<Feature, Feature>>> = {
   sqlite: 'single',
   autoSettle: 'single',
-  resume: 'shared',
   prune: 'leases',
   retrySecret: 'leases',
   forged: 'leases',

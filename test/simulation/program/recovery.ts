@@ -1,16 +1,21 @@
 /** `reset` and `store resume`, as their pages describe them. The workers go on meanwhile. */
+import Database from 'better-sqlite3'
 import { joinToken } from '../../../src/base/token.ts'
 import { MemoryStore } from '../../store/memory.ts'
 import { reset } from '../../../src/store/reset.ts'
-import { resume } from '../../../src/store/resume.ts'
-import { ignoreStoreError } from '../../../src/store/store.ts'
+import { resume, type ResumeRequest } from '../../../src/store/resume.ts'
+import { resumeFile } from '../../../src/store/sqlite/resume.ts'
+import { ignoreStoreError, StoreError } from '../../../src/store/store.ts'
+import type { Ownership } from './checker.ts'
+import type { Disk } from './disk.ts'
 import { cutOff, end } from './faults.ts'
 import { nextExternal } from './ownership.ts'
 import { put, sendWrite } from './requests.ts'
-import { allowedWorkMs, SCOPES } from './settings.ts'
+import { allowedWorkMs, SCOPES, type Scope } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 import { FAULT } from './trace.ts'
 
+const INTERRUPTED = new StoreError('the command is interrupted')
 const HEALTHY = { outageEndsAt: () => 0, isSlow: () => false }
 const NO_EVENTS = { died: () => undefined, failed: () => undefined, warned: () => undefined }
 
@@ -55,25 +60,58 @@ export async function resetWrongToken(simulation: Simulation): Promise<void> {
   await machine.sleep(Math.max(0, ...lost.map(({ outageEndsAt }) => outageEndsAt - machine.now)))
 }
 
-/** The shared store loses everything. An operator resumes it with a new generation. */
+/** The store loses marks. An operator resumes it with a new generation, and the old owners try again. */
 export async function resumeLostStore(simulation: Simulation): Promise<void> {
   const { machine, random, cluster, checker, trace, tokens, fixed } = simulation
+  const { disk } = cluster
   // A replica without a session could not notice the loss.
   await machine.sleep(3_000)
-  const ended = cluster.slots.filter(() => random.chance(0.4))
+  const ended = cluster.slots.filter(() => simulation.has('single') || random.chance(0.4))
   for (const slot of ended) await end(simulation, slot, random.pick(['kill', 'stop']))
   trace.note(FAULT, 'the store loses its data')
   const done = checker.revoking()
   cluster.store = new MemoryStore()
-  await machine.sleep(fixed.sessionTtlMs)
+  await machine.sleep(disk === undefined ? fixed.sessionTtlMs : 100)
 
   const generation = tokens.generation + 1n
+  const floor = joinToken(generation, 0n)
   const silenceMs = fixed.sessionTtlMs + longestSettleMs(simulation)
   checker.disrupted(silenceMs)
-  for (const scope of SCOPES) checker.issued(scope, joinToken(generation, 0n))
+  for (const scope of SCOPES) checker.issued(scope, floor)
   const report = (message: string) => trace.note(FAULT, `store resume: ${message}`)
-  await resume(cluster.store, { generation, silenceMs }, report)
+  const request = { generation, silenceMs }
+  if (disk === undefined) await resume(cluster.store, request, report)
+  else await resumeDisk(simulation, disk, request)
+  checker.resumed(floor)
+  const oldOwners = SCOPES.flatMap((scope) => lastOwnerOf(simulation, scope) ?? [])
   tokens.generation = generation
   done()
   await Promise.all(ended.map((slot) => cluster.start(slot)))
+  for (const owner of oldOwners) await sendWrite(simulation, put(owner))
+}
+
+function lastOwnerOf(simulation: Simulation, scope: Scope): Ownership | undefined {
+  if (simulation.has('external')) return nextExternal(simulation, scope)
+  return simulation.checker.leases.findLast((lease) => lease.scope === scope)
+}
+
+/** The file is gone, or is still there. The command may be interrupted as its wait begins, and is then not repeated. */
+async function resumeDisk(simulation: Simulation, disk: Disk, request: ResumeRequest) {
+  const { random, trace, defect } = simulation
+  const isLost = random.chance(0.7)
+  if (isLost) disk.erase()
+  const isInterrupted = random.chance(0.5)
+  trace.note(FAULT, `store resume finds ${isLost ? 'no' : 'the'} file`)
+  const report = (message: string) => {
+    // Other messages have the path, which differs from run to run.
+    if (!message.startsWith('waits')) return
+    trace.note(FAULT, `store resume: ${isInterrupted ? 'is interrupted' : message}`)
+    if (isInterrupted) throw INTERRUPTED
+  }
+  await resumeFile({ ...request, path: disk.path, create: true }, report).catch(
+    (error: unknown) => {
+      if (error !== INTERRUPTED) throw error
+    },
+  )
+  if (defect.afterResume !== undefined) new Database(disk.path).exec(defect.afterResume).close()
 }

@@ -27,4 +27,6 @@ export const FOUND_DEFECTS: Readonly<Record<string, number>> = {
   'last-settle-at-stop': 3,
   'new-ttl-forgotten': 9,
   'floor-admits-its-token': 8,
+  'generation-in-known-scopes': 3,
+  'resume-forgets-its-wait': 450,
 }

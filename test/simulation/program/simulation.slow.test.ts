@@ -38,7 +38,7 @@ test('a possible pair of features that never occurred is a gap, and an impossibl
   assert.ok(
     ['move with kill', 'single with kill', 'rule 2'].every((gap) => coverage.gaps.includes(gap)),
   )
-  assert.ok(!['single with resume', 'move with stop'].some((gap) => coverage.gaps.includes(gap)))
+  assert.ok(!['shared with sqlite', 'move with stop'].some((gap) => coverage.gaps.includes(gap)))
 })
 
 interface Schema {

@@ -26,6 +26,7 @@ export class Simulation {
   readonly fixed: Fixed
   readonly cluster: Cluster
   readonly checker: Checker
+  readonly defect: Defect
   /** The features that have occurred, as opposed to those that were drawn. */
   readonly exercised = new Set<Feature>()
   readonly api = new Api(this)
@@ -44,6 +45,7 @@ export class Simulation {
     const machine = (this.machine = new Machine(random))
     const features = drawFeatures(random)
     this.trace = new Trace(() => machine.now, print)
+    this.defect = defect
     this.fixed = drawFixed(random, features)
     this.checker = new Checker(this.trace, () => machine.now)
     const first: Version = {

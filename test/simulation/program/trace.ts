@@ -12,6 +12,7 @@ export const RULES = {
   15: 'a takeover closes older WebSockets at once, and older responses within responseTimeout',
   16: 'a newer owner waits for as long as the manual says, even if the API has finished',
   17: 'the last check of the proxy before it sends a write never fails',
+  18: 'after store resume, no token of an older generation passes or is issued',
 } as const
 
 export type Rule = keyof typeof RULES
