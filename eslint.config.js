@@ -39,6 +39,11 @@ const SPREAD_LITERAL = {
   message: 'Do not spread a literal. Write its items in place, or give it a name',
 }
 
+const BARE_DATABASE = {
+  selector: ":not(CallExpression[callee.name='retain']) > NewExpression[callee.name='Database']",
+  message: 'Pass it to retain(), or some versions of Node abort when they free it',
+}
+
 export default tseslint.config(
   { ignores: ['dist', 'build', 'node_modules', 'src/store/etcd/etcd_pb.ts'] },
   {
@@ -65,7 +70,11 @@ export default tseslint.config(
   {
     files: ['src/**/*.{ts,tsx}'],
     plugins: { imports: { rules: importRules } },
-    rules: { 'imports/direction': ['error', MAY_IMPORT], 'imports/no-cycle': 'error' },
+    rules: {
+      'imports/direction': ['error', MAY_IMPORT],
+      'imports/no-cycle': 'error',
+      'no-restricted-syntax': ['error', SPREAD_LITERAL, BARE_DATABASE],
+    },
   },
   {
     files: ['**/*.{js,mjs,cjs}'],

@@ -1,4 +1,5 @@
 import type Driver from 'better-sqlite3'
+import { retain } from './sqlite-objects.ts'
 
 /** Cached here, because each `import()` looks for the package on disk again. */
 let driver: typeof Driver | undefined
@@ -14,7 +15,7 @@ export async function sqliteDriver(): Promise<typeof Driver> {
 export async function preloadSqliteDriver(): Promise<void> {
   try {
     const Database = await sqliteDriver()
-    new Database(':memory:').close()
+    retain(new Database(':memory:')).close()
   } catch {
     // Opening a database fails in the same way, and explains the error.
   }

@@ -5,6 +5,7 @@ import { dirname } from 'node:path'
 import { formatAddress, type Address, type SocketPath } from '../../base/address.ts'
 import { codeOf } from '../../base/errors.ts'
 import { sqliteDriver } from '../../base/sqlite-driver.ts'
+import { retain } from '../../base/sqlite-objects.ts'
 
 /** The server cannot listen there. `message` tells an operator why, and what to do. */
 export class ListenError extends Error {
@@ -136,7 +137,7 @@ async function listenOnPath(server: Server, path: string, isPrivate: boolean): P
   const lock = `${path}.lock`
   // Any user who can read the file could lock it.
   writeFileSync(lock, '', { flag: 'a', mode: 0o600 })
-  const db = new Database(lock, { timeout: 0 })
+  const db = retain(new Database(lock, { timeout: 0 }))
   try {
     db.exec('BEGIN EXCLUSIVE')
     if (await isDead(path)) unlinkSync(path)

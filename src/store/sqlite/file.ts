@@ -22,6 +22,7 @@ import {
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
+import { retain } from '../../base/sqlite-objects.ts'
 import { DiskError, LockedError, StoreError } from '../store.ts'
 import { checkpoint, closeComplete, hasMarker, MARKER_SUFFIX } from './complete.ts'
 import { readIssueFloor } from './maintenance.ts'
@@ -160,7 +161,7 @@ function createFile(path: string): boolean {
   try {
     // SQLite would create it world-readable. The `-wal` inherits this mode.
     closeSync(openSync(draft, 'wx', MODE))
-    const db = new Database(draft)
+    const db = retain(new Database(draft))
     try {
       db.exec(NEW_STORE)
     } finally {
@@ -248,7 +249,7 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
   const wal = inspectWal(path).kind
   if (wal === 'mismatched') throw mismatched(path)
   if (wal === 'damaged') throw incomplete(path, `has a damaged ${walOf(path)}, and has lost`)
-  const db = new Database(path, { fileMustExist: true, timeout: 0 })
+  const db = retain(new Database(path, { fileMustExist: true, timeout: 0 }))
   let hasAllMarks = false
   try {
     db.pragma('locking_mode = EXCLUSIVE')

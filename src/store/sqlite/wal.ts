@@ -8,6 +8,7 @@
 import { closeSync, existsSync, openSync, readSync } from 'node:fs'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
+import { retain } from '../../base/sqlite-objects.ts'
 import { belongsTo, type Log, type Page } from './stamp.ts'
 
 const HEADER_BYTES = 32
@@ -66,7 +67,7 @@ function readWal(path: string): Wal {
  * A read-only connection cannot take the exclusive lock, so it fails before it touches the `-wal`.
  */
 function checkNotInUse(path: string): void {
-  const db = new Database(path, { readonly: true, timeout: 0 })
+  const db = retain(new Database(path, { readonly: true, timeout: 0 }))
   try {
     db.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA user_version')
   } catch (error) {

@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
 import { makeFolderSync } from '../../base/folder.ts'
+import { retain } from '../../base/sqlite-objects.ts'
 import {
   HistoryError,
   type HistoryEntry,
@@ -142,7 +143,7 @@ export class HistoryFile {
 
   get #table(): Table {
     if (this.#opened !== undefined) return this.#opened
-    const db = this.#isInMemory ? new Database(':memory:') : this.#openFile()
+    const db = this.#isInMemory ? retain(new Database(':memory:')) : this.#openFile()
     setUp(db)
     if (!this.#isInMemory) this.#inode = inodeOf(this.#path)
     return (this.#opened = new Table(db))
@@ -227,7 +228,7 @@ export class HistoryFile {
 
 /** Searches entries that could not be written. Operators need them most during a disk failure. */
 export function findAmong(unwritten: readonly NewRow[], query: HistoryQuery): HistoryEntry[] {
-  const db = new Database(':memory:')
+  const db = retain(new Database(':memory:'))
   try {
     setUp(db)
     const table = new Table(db)
@@ -251,7 +252,7 @@ function openFile(path: string): Database.Database {
     if (codeOf(error) !== 'EEXIST') throw error
     chmodSync(path, MODE)
   }
-  return new Database(path, { timeout: BUSY_MS })
+  return retain(new Database(path, { timeout: BUSY_MS }))
 }
 
 const MODE = 0o600
