@@ -1,6 +1,7 @@
 # syntax=docker/dockerfile:1
 
 # At least 24.18.1, which fixes CVE-2026-58044: Node dropped headers that still framed the message.
+# check-node.js refuses 24.19 to 24.21.
 ARG NODE_VERSION=24.24.0
 
 # nft, for the init container of Pods with `steering: redirect`, and the libraries that the base image lacks.
@@ -17,6 +18,8 @@ RUN apt-get update \
 
 FROM node:${NODE_VERSION}-trixie AS build
 WORKDIR /app
+COPY deploy/release/check-node.js ./deploy/release/
+RUN node deploy/release/check-node.js
 # Dependencies come first, since they change less often than the sources. Install scripts are off: one
 # of them would download a SQLite binary that no lock file pins. So SQLite is compiled here.
 COPY package.json package-lock.json ./

@@ -23,6 +23,7 @@ interface Manifest {
 }
 
 const CLI = path.resolve('dist/cli.js')
+const CHECK_NODE = path.resolve('deploy/release/check-node.js')
 const MANIFEST = JSON.parse(readFileSync('package.json', 'utf8')) as Manifest
 export const VERSION = MANIFEST.version
 
@@ -45,6 +46,8 @@ const SQLITE = [
 
 /** Builds all packages into `out`. */
 export function makePackages(out: string): void {
+  const hasDebhelper = existsSync(DEBHELPER)
+  if (hasDebhelper) execFileSync(process.execPath, [CHECK_NODE], { stdio: 'pipe' })
   const work = path.join(out, 'work')
   rmSync(work, { recursive: true, force: true })
   const program = path.join(work, 'program')
@@ -53,7 +56,7 @@ export function makePackages(out: string): void {
   const client = path.join(work, 'client')
   layOutClient(client)
   pack(client, out)
-  if (existsSync(DEBHELPER)) makeDebianPackage(program, out)
+  if (hasDebhelper) makeDebianPackage(program, out)
   renameSync(
     path.join(program, 'dist/sbom.cdx.json'),
     path.join(out, `fencing-proxy-${VERSION}.cdx.json`),
