@@ -33,7 +33,7 @@ export class SavedState<T extends object> {
     })
   }
 
-  /** Saves it again, because it expires with `history.keep`. */
+  /** Saves it again, because the file may have failed, or been replaced since. */
   keep(): void {
     if (this.#value !== undefined) this.save(this.#value)
   }

@@ -8,12 +8,18 @@ const NEW_TABLE = `
     json TEXT NOT NULL
   ) STRICT`
 
+/** An unchanged row is written again at most this often. `history.keep` is at least a day. */
+const RENEW_AFTER_MS = 3_600_000
+
 /**
- * The records of each proxy that uses the file. Each removes the old details from its own, and deletes those of others
- * that were last saved before `keptSince`. Every method may throw SQLite errors.
+ * The records of each proxy that uses the file. Each removes the old details from its own rows, and deletes those of
+ * others that were last saved before `keptSince`. Some rows change only at a start, so each save also renews the other
+ * rows of its process. Every method may throw SQLite errors.
  */
 export class RecordTable {
   readonly #db: Database
+  /** What this process has saved, by name. */
+  readonly #own = new Map<string, { readonly json: string; savedAt: number }>()
 
   constructor(db: Database) {
     this.#db = db
@@ -31,10 +37,14 @@ export class RecordTable {
 
   save(name: string, json: string, now: number, keptSince: number): void {
     const db = this.#db
+    this.#own.set(name, { json, savedAt: -Infinity })
+    const due = [...this.#own].filter(([, { savedAt }]) => now - savedAt >= RENEW_AFTER_MS)
     db.transaction(() => {
       db.exec(NEW_TABLE)
       db.prepare('DELETE FROM records WHERE savedAt < ?').run(keptSince)
-      db.prepare('INSERT OR REPLACE INTO records VALUES (?, ?, ?)').run(name, now, json)
+      const put = db.prepare('INSERT OR REPLACE INTO records VALUES (?, ?, ?)')
+      for (const [dueName, row] of due) put.run(dueName, now, row.json)
     }).immediate()
+    for (const [, row] of due) row.savedAt = now
   }
 }
