@@ -49,7 +49,7 @@ export function adviceOn(situation: Situation): Advice[] {
   // A topic that needs no action begins with "Nothing.", and may go on with a choice.
   const topics = [
     onPresentState(situation),
-    situation.highMark === undefined ? [] : onHighMark(situation),
+    situation.highMark === undefined ? [] : adviseOnHighMark(situation.view.scope),
     onUnorderedWrites(situation),
     onLateWrites(situation),
     ...situation.errors.slice(0, MAX_REASONS).map((errors) => [onErrors(errors)]),
@@ -289,7 +289,7 @@ function onLateOwner(situation: Situation, late: Late): Advice[] {
   const name = andOthers(first, senders.length)
   const hasLeases = settings.leases === true || view.raisedBy?.holder !== undefined
   if (!hasLeases && isOutlier(parseToken(view.mark), parseToken(owner.token))) {
-    return onHighMark(situation)
+    return adviseOnHighMark(view.scope)
   }
   if (!hasLeases && isUnowned(situation, view.mark)) {
     return [
@@ -308,7 +308,7 @@ function onLateOwner(situation: Situation, late: Late): Advice[] {
       { what: `If ${first} is an old owner, stop it.`, why },
       {
         what: `If it is the right one, give it a token above ${readable(view.mark)}.`,
-        why: 'A client has written with that token, perhaps by accident. Only the command reset lowers a mark.',
+        why: 'A client has written with that token. If your lock service now counts lower, raise the generation of the tokens.',
       },
     ]
   }
@@ -326,24 +326,17 @@ function onLateOwner(situation: Situation, late: Late): Advice[] {
   ]
 }
 
-export function resetAdvice(scope: string): Advice {
-  return {
-    what: 'If your lock service never issued this mark, reset it.',
-    why: 'First correct its sender, and stop all proxies. Replace TOKEN with a fresh token from the lock service.',
-    command: command('reset --yes', scope, 'TOKEN'),
-  }
-}
-
-function onHighMark({ view }: Situation): Advice[] {
+/** The generation comes first, because it is safe whoever has set the mark. */
+export function adviseOnHighMark(scope: string): Advice[] {
   return [
-    resetAdvice(view.scope),
     {
-      what: 'Set token.max.',
-      why: 'A token above it, such as a timestamp, is then refused and raises no mark.',
+      what: 'If your lock service has begun to count again, or if in doubt, raise the generation of the tokens.',
+      why: 'That happens after a restore, for example. Raise token.max if it is set. Then make the workers send 1.N instead of N, or 2.N instead of 1.N, for locks that they take from now on.',
     },
     {
-      what: 'If the lock service did issue it and now counts lower, raise the generation of the tokens.',
-      why: 'That happens after a restore, for example. A reset would let stale owners write again.',
+      what: 'Only if your lock service never issued this mark, reset it instead.',
+      why: 'If it did issue the mark, even before a restart, that would let stale owners write again. First correct the sender of the wrong token, set token.max, and stop all proxies. Replace TOKEN with a fresh token from the lock service.',
+      command: command('reset --yes', scope, 'TOKEN'),
     },
   ]
 }

@@ -13,7 +13,7 @@ const LOCK_AGAIN: Advice = {
 
 const NEW_GENERATION: Advice = {
   what: 'If new tokens are stale too, make all workers send a higher generation, such as 1.N instead of N.',
-  why: 'In that case the source counts below the floor, and nothing lowers the floor, not even reset.',
+  why: 'In that case the source counts below the floor, and nothing lowers the floor, not even reset. If token.max is set, raise it first.',
 }
 
 export function belowFloor(finding: BelowFloor, now: number): Described {

@@ -164,7 +164,7 @@ function remedyAny(
     case 'superseded':
       return {
         what: `Find out why ${who} has an old token, while no newer owner writes.`,
-        why: 'Stop a former owner that still retries. If the tokens of your lock service have begun again, raise their generation, or reset the marks.',
+        why: 'Stop a former owner that still retries. If your lock service has begun to count again, raise the generation of the tokens: see "Generations" in the manual.',
         command: 'fencing-proxy history --event stale_write',
       }
     case 'unmatched':

@@ -1,6 +1,6 @@
 /** The words for findings about single scopes. */
 import { capitalized } from '../../base/text.ts'
-import { resetAdvice } from '../diagnosis/advice.ts'
+import { adviseOnHighMark } from '../diagnosis/advice.ts'
 import type { ScopesAffected } from '../findings/finding.ts'
 import type { Overview } from '../views.ts'
 import { command, counted, listNames, readable } from '../words.ts'
@@ -36,8 +36,8 @@ export function scopesAffected(
     case 'mark_too_high':
       return {
         title: scopes.length === 1 ? 'A mark seems too high.' : 'Several marks seem too high.',
-        text: `Rising tokens stay far below the mark in ${where}, so the fence takes each new owner for stale. If a client has sent a wrong token, lower the mark with fencing-proxy reset, and set token.max.`,
-        advice: [...advice, resetAdvice(first)],
+        text: `Rising tokens stay far below the mark in ${where}, so the fence takes each new owner for stale. Either the lock service has begun to count again, or a client has sent a wrong token.`,
+        advice: [...advice, ...adviseOnHighMark(first)],
       }
     case 'locked_out':
       return {

@@ -253,7 +253,7 @@ describe('refused writes', () => {
     const view = { ...IDLE, mark: '9999', raisedAt: iso('03:10'), history: [late, invented, owned] }
     assert.deepEqual(advice(view), [
       'If 10.1.4.9 is an old owner, stop it. It keeps writing, although each response says that the scope has a newer owner.',
-      'If it is the right one, give it a token above 9999. A client has written with that token, perhaps by accident. Only the command reset lowers a mark.',
+      'If it is the right one, give it a token above 9999. A client has written with that token. If your lock service now counts lower, raise the generation of the tokens.',
     ])
     assert.match(
       advice({ ...view, raisedBy: { holder: 'worker-b' } }).join(),
