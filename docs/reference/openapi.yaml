@@ -1429,7 +1429,7 @@ components:
         trouble:
           type: string
     MarksLost:
-      description: The history knew higher tokens than the store.
+      description: The history knows higher tokens than the store. It is only a warning if an unknown reset may explain that.
       type: object
       required:
         - severity
@@ -2365,6 +2365,11 @@ components:
           description: The first words of a `run` that reaches it from the same machine.
         tokenHeader:
           type: string
+        storeFlags:
+          type: array
+          items:
+            type: string
+          description: The flags that name its store to a command such as `store resume`. Absent up to 0.4.0.
     Overview:
       description: '`GET /overview`: the overall status, and the scopes that need attention.'
       type: object

@@ -152,6 +152,8 @@ export interface Launch {
   /** The first words of a `run` that reaches it from the same machine. */
   readonly run: readonly string[]
   readonly tokenHeader: string
+  /** The flags that name its store to a command such as `store resume`. Absent up to 0.4.0. */
+  readonly storeFlags?: readonly string[] | undefined
 }
 
 /** Routes from a flag or its environment variable. They replace those of the file. */

@@ -1,15 +1,28 @@
-/** Compares the store with the history, which outlives a deleted or replaced store. */
-import { createHash, randomBytes } from 'node:crypto'
-import * as z from 'zod'
+/**
+ * Compares the store with the history, which outlives a deleted, replaced or restored store.
+ *
+ * A loss is reported until every scope in the history is protected again: its mark has reached its highest token, or
+ * a resume has put the floor above that token. A write in a new generation protects only its own scope.
+ */
+import type { PossibleLoss } from '../admin/findings/evidence.ts'
 import type { Conditions } from '../base/conditions.ts'
-import { formatToken, parseToken, splitToken, type Token } from '../base/token.ts'
+import { groupBy } from '../base/lists.ts'
+import { formatToken, parseToken } from '../base/token.ts'
 import type { Config } from '../config/config.ts'
-import { impliedMark } from '../store/maintenance.ts'
-import { KEY_BYTES, type Store } from '../store/store.ts'
+import { isMarker } from '../store/metadata.ts'
+import type { SharedStore, Store } from '../store/store.ts'
 import type { History, HistoryEntry, HistoryQuery } from '../telemetry/history/history.ts'
 import type { Recorder } from '../telemetry/records/recorder.ts'
-import { NIGHTLY_MS } from '../telemetry/records/types.ts'
-import { SavedState } from './saved-state.ts'
+import { hasOnlySealedTokens, KeyChanges } from './key-changes.ts'
+import {
+  COMPARED_SCOPES,
+  findTooLow,
+  HISTORY_PAGE,
+  LowMarks,
+  OF_MARKS,
+  type Expected,
+} from './low-marks.ts'
+import { mayBeReset, PossibleResets, type LowMark } from './possible-resets.ts'
 
 export interface LostMarksDependencies {
   readonly store: Store
@@ -19,107 +32,139 @@ export interface LostMarksDependencies {
   readonly config: () => Config
 }
 
-/** A scope, and the token that its mark must reach. */
-interface Expected {
-  readonly scope: string
-  readonly token: Token
+/** An entry whose token was the mark. */
+interface Use extends Expected {
+  readonly until: number
+  readonly isGrant: boolean
 }
 
-/** The token of such an entry was the mark at its time. */
-export const OF_MARKS = [
-  'takeover',
-  'lease_granted',
-  'write',
-  'raised_by_hand',
-  'reset_by_hand',
-] as const
+/** The highest token of a scope, and all its uses. */
+interface Used extends Expected {
+  readonly uses: readonly Use[]
+}
 
-/** Such an entry follows a commit. */
-const OF_COMMITS = ['takeover', 'lease_granted', 'raised_by_hand'] as const
-
-const ENTRIES = 1_000
-
-/** How many of the most recently used scopes are compared. */
-export const COMPARED_SCOPES = 200
+/** Such an entry follows a change of the mark. */
+const OF_CHANGES = OF_MARKS.filter((event) => event !== 'write')
 
 /** With a shared store, each `status` reads this many marks. */
 const SAMPLED_SCOPES = 20
 
-/** A digest of the store's sealing key, and since when the tokens of earlier keys cannot pass. */
-const SEALING_KEY = z.object({ digest: z.string(), since: z.int().min(0) })
-
-/** Whether only the tokens that this store has sealed for a scope can pass in it. */
-export function hasOnlySealedTokens({ leases, legacy }: Config): boolean {
-  return leases !== undefined && !legacy.includes('bare-tokens')
-}
+const RECOVERY =
+  'To lock old owners out, give the workers and token.max a new generation, and then run "fencing-proxy store resume"; "fencing-proxy status" has the steps'
 
 /** Times are ms since 1970. One call at a time. The methods reject if the store or the history fails. */
 export class LostMarksCheck {
   readonly #dependencies: LostMarksDependencies
-  readonly #key: SavedState<z.infer<typeof SEALING_KEY>>
+  readonly #isShared: boolean
+  readonly #keyChanges: KeyChanges
+  readonly #resets: PossibleResets
   readonly #startedAt = Date.now()
   #isCompared = false
-  /** The scopes whose marks are still too low. Undefined until the history has been read. */
-  #lost: readonly Expected[] | undefined
+  /** The scopes of a known loss, from the entries since that time. */
+  #lost: { readonly since: number; readonly marks: LowMarks<Used> } | undefined
 
-  constructor(dependencies: LostMarksDependencies) {
-    this.#dependencies = dependencies
-    this.#key = new SavedState(dependencies.history, 'sealing key', SEALING_KEY)
+  /** `name` tells apart the proxies that share a data directory. */
+  constructor(dependencies: LostMarksDependencies, name: string) {
+    const { store, history, config } = (this.#dependencies = dependencies)
+    this.#isShared = config().store.type !== 'sqlite'
+    this.#keyChanges = new KeyChanges(store, history)
+    this.#resets = new PossibleResets(history, name)
   }
 
-  /** The first call compares an SQLite store with the history. Later calls end the finding once its remedy is applied. */
+  get possibleLosses(): PossibleLoss[] {
+    return this.#resets.unexplained
+  }
+
+  /** The first call compares the store with the history of earlier runs. Later calls drop the scopes that are protected. */
   async check(): Promise<void> {
-    if (this.#isCompared || this.#dependencies.config().store.type !== 'sqlite') {
-      await this.#recheck()
-      return
+    if (!this.#isCompared) {
+      if (await this.#isMigrating()) return
+      if (this.#isShared) await this.#resets.load()
+      else if (hasOnlySealedTokens(this.#dependencies.config()))
+        await this.#keyChanges.check(this.#startedAt)
+      await this.#compare({ events: OF_MARKS, before: this.#startedAt, limit: HISTORY_PAGE })
+      this.#isCompared = true
     }
-    const since = await this.#findRestore(this.#startedAt)
-    await this.#compare(since, this.#startedAt, (query) => this.#findLost(query, COMPARED_SCOPES))
-    this.#isCompared = true
+    await this.#recheck()
   }
 
-  /** For a shared store. Only a missing mark counts, because a reset is in the history of only one replica. */
+  /** For a shared store, which other programs can change while the proxy runs. */
   async compareSample(): Promise<void> {
-    await this.#compare(0, Date.now(), (query) =>
-      this.#findLost({ ...query, events: OF_COMMITS, limit: SAMPLED_SCOPES }, SAMPLED_SCOPES, true),
-    )
+    if (!this.#isCompared) return
+    await this.#compare({ events: OF_CHANGES, before: Date.now(), limit: SAMPLED_SCOPES })
   }
 
   stop(): void {
-    this.#key.keep()
+    this.#keyChanges.stop()
+    this.#resets.stop()
+  }
+
+  /** A replica that starts meanwhile refuses writes, so the missing marks do no harm. */
+  async #isMigrating(): Promise<boolean> {
+    if (!this.#isShared) return false
+    const { sessions } = await (this.#dependencies.store as SharedStore).inspect()
+    return sessions.some(isMarker)
+  }
+
+  async #compare(query: HistoryQuery & { readonly before: number }): Promise<void> {
+    const { store, history, recorder } = this.#dependencies
+    // The entries from before a known loss would report it again.
+    const since = Math.max(this.#keyChanges.since, (recorder.lostMarks?.at ?? 0) + 1)
+    const used = usedIn(await history.find({ ...query, since }), this.#resets.judgedUntil())
+    const low = (await findTooLow(store, used.slice(0, COMPARED_SCOPES))).map(describeLow)
+    if (low.length === 0) return
+    const isPruned = (await store.maintenance.status()).issueFloor !== undefined
+    const lost = low.filter((one) => !this.#isShared || !mayBeReset(one, isPruned))
+    if (lost.length > 0) this.#reportLost(lost, query.before)
+    else this.#reportPossible(low, query.before)
+  }
+
+  #reportLost(lost: readonly LowMark[], at: number): void {
+    this.#lost = undefined
+    this.#publish(lost, at)
+    this.#warn(
+      lost,
+      'the history knows higher tokens than the store, and no reset or prune explains that: marks were lost, so stale tokens can pass again',
+    )
+  }
+
+  #reportPossible(low: readonly LowMark[], at: number): void {
+    this.#warn(
+      this.#resets.add(low, at),
+      'the history knows higher tokens than the store, and this replica cannot tell whether a reset on another machine explains that. If none does, marks were lost, so stale tokens can pass again',
+    )
+  }
+
+  #warn([first]: readonly { readonly scope: string }[], what: string): void {
+    if (first === undefined) return
+    const { log } = this.#dependencies.conditions
+    log.warn({ event: 'store_warning', scope: first.scope }, `${what}. ${RECOVERY}`)
   }
 
   async #recheck(): Promise<void> {
-    const known = this.#dependencies.recorder.lostMarks
-    const lost = this.#lost
-    if (known === undefined || lost === undefined || Date.now() - known.at > NIGHTLY_MS) return
-    const left = await this.#tooLow(lost)
-    if (left.length < lost.length) this.#publish(known.at, left)
-  }
-
-  async #compare(
-    since: number,
-    now: number,
-    findNew: (query: HistoryQuery) => Promise<Expected[]>,
-  ): Promise<void> {
-    const { recorder, conditions } = this.#dependencies
+    const { store, recorder, config } = this.#dependencies
+    await this.#resets.recheck(store, config().history.keepMs)
     const known = recorder.lostMarks
-    const query = { events: OF_MARKS, since, before: now, limit: ENTRIES }
-    // The entries from before a known loss would report it again.
-    const lost = await findNew({ ...query, since: Math.max(since, known?.at ?? 0) })
-    if (lost.length > 0) {
-      this.#publish(now, lost)
-      conditions.log.warn(
-        { event: 'store_warning', scope: lost[0]?.scope },
-        'the history knows higher tokens than the store, and no reset or prune explains that: marks were lost, so stale tokens can pass again; restore the store, or raise the generation of the tokens',
-      )
-    } else if (known !== undefined && this.#lost === undefined) {
-      this.#publish(known.at, await this.#findLost({ ...query, before: known.at }, COMPARED_SCOPES))
-    }
+    if (known === undefined) return
+    const { since } = this.#keyChanges
+    if (this.#lost?.since !== since) this.#lost = { since, marks: this.#listLost(since) }
+    this.#publish(await this.#lost.marks.recheck(), known.at)
   }
 
-  #publish(at: number, lost: readonly Expected[]): void {
-    const [first] = (this.#lost = lost)
+  #listLost(since: number): LowMarks<Used> {
+    const { store, history } = this.#dependencies
+    const judgedUntil = this.#resets.judgedUntil()
+    return new LowMarks<Used>({
+      history,
+      query: { events: OF_MARKS, since },
+      maxEntries: Infinity,
+      expect: (entries) => usedIn(entries, judgedUntil),
+      keepLow: (used) => findTooLow(store, used),
+    })
+  }
+
+  #publish(lost: readonly Expected[], at: number): void {
+    const [first] = lost
     this.#dependencies.recorder.lostMarks = first && {
       at,
       scopes: lost.length,
@@ -127,61 +172,29 @@ export class LostMarksCheck {
       token: formatToken(first.token),
     }
   }
-
-  async #findLost(query: HistoryQuery, most: number, onlyMissing = false): Promise<Expected[]> {
-    const entries = await this.#dependencies.history.find(query)
-    return this.#tooLow(newestTokens(entries).slice(0, most), onlyMissing)
-  }
-
-  async #tooLow(expected: readonly Expected[], onlyMissing = false): Promise<Expected[]> {
-    const { store } = this.#dependencies
-    if (expected.length === 0) return []
-    const rows = await Promise.all(expected.map(({ scope }) => store.read(scope)))
-    // Read last, so that it covers every mark that was pruned meanwhile.
-    const floors = await store.maintenance.status()
-    const lost = expected.filter(({ token }, i) => {
-      const mark = rows[i]?.mark
-      if (mark !== undefined) return !onlyMissing && mark < token
-      const implied = impliedMark(token, floors)
-      return implied === undefined || implied < token
-    })
-    return lost.length > 0 && (await this.#hasNewGeneration(lost)) ? [] : lost
-  }
-
-  /** Whether the workers have moved on from the one generation of these tokens, as the manual says after a loss. */
-  async #hasNewGeneration(lost: readonly Expected[]): Promise<boolean> {
-    const newest = await this.#dependencies.history.find({ events: OF_MARKS, limit: 1 })
-    const generationOf = ({ token }: Expected) => splitToken(token).generation
-    const [current] = newestTokens(newest).map(generationOf)
-    const [old = 0n, ...others] = new Set(lost.map(generationOf))
-    return current !== undefined && others.length === 0 && current > old
-  }
-
-  /**
-   * The time of the last start on a restored store, or 0. A restore replaces the sealing key, so no sealed token from
-   * before it can pass. A store without marks has a new key too, but nobody has restored it.
-   */
-  async #findRestore(now: number): Promise<number> {
-    const { store, config } = this.#dependencies
-    if (!hasOnlySealedTokens(config())) return 0
-    const [saved, key] = await Promise.all([
-      this.#key.load(),
-      store.sealingKey(randomBytes(KEY_BYTES)),
-    ])
-    const digest = createHash('sha256').update(key).digest('base64url').slice(0, 12)
-    const isRestored = saved !== undefined && saved.digest !== digest && (await store.count()) > 0
-    const since = isRestored ? now : (saved?.since ?? 0)
-    this.#key.save({ digest, since })
-    return since
-  }
 }
 
-/** Only the newest entry of a scope counts, so a reset explains all before it. */
-function newestTokens(entries: readonly HistoryEntry[]): Expected[] {
-  const tokens = new Map<string, Token>()
-  for (const { scope, token: text = '' } of entries) {
-    const token = parseToken(text)
-    if (scope !== undefined && token !== undefined && !tokens.has(scope)) tokens.set(scope, token)
+/**
+ * The highest token of each scope counts, because a lower one may have passed after a loss. A reset explains all before
+ * it, so it is added to `judgedUntil`, for the older entries. `entries` are the newest first.
+ */
+function usedIn(entries: readonly HistoryEntry[], judgedUntil: Map<string, number>): Used[] {
+  const uses: Use[] = []
+  for (const { event, scope, token: text = '', until: time } of entries) {
+    const [token, until] = [parseToken(text), Date.parse(time)]
+    if (scope === undefined || token === undefined) continue
+    if (until <= (judgedUntil.get(scope) ?? 0)) continue
+    uses.push({ scope, token, until, isGrant: event === 'lease_granted' })
+    if (event === 'reset_by_hand') judgedUntil.set(scope, until)
   }
-  return [...tokens].map(([scope, token]) => ({ scope, token }))
+  return groupBy(uses, ({ scope }) => scope).map((ofScope) => {
+    const { scope, token } = ofScope.reduce((a, b) => (b.token > a.token ? b : a))
+    return { scope, token, uses: ofScope }
+  })
+}
+
+function describeLow({ scope, token, uses, stored }: Used & Pick<LowMark, 'stored'>): LowMark {
+  const higher = uses.filter((use) => stored === undefined || use.token > stored.mark)
+  const usedAt = Math.max(...higher.map(({ until }) => until))
+  return { scope, token, stored, usedAt, isBelowGrant: higher.some(({ isGrant }) => isGrant) }
 }

@@ -1,4 +1,5 @@
 /** Runs the checks for what can lose marks in silence: at the start, after a reload, and when `status` or a scrape asks. */
+import type { PossibleLoss } from '../admin/findings/evidence.ts'
 import { ignoreStoreError } from '../store/store.ts'
 import { HistoryError } from '../telemetry/history/history.ts'
 import { LostMarksCheck, type LostMarksDependencies } from './lost-marks.ts'
@@ -17,10 +18,14 @@ export class MarkChecks {
 
   /** `name` tells apart the proxies that share a data directory. */
   constructor(dependencies: MarkCheckDependencies, name: string) {
-    this.#lost = new LostMarksCheck(dependencies)
+    this.#lost = new LostMarksCheck(dependencies, name)
     this.#renamed = new RenameCheck(dependencies, name)
     this.#isShared = dependencies.config().store.type !== 'sqlite'
     dependencies.conditions.addCheck(() => this.check())
+  }
+
+  get possibleLosses(): PossibleLoss[] {
+    return this.#lost.possibleLosses
   }
 
   /** Call it once the records of earlier runs have been read. */
@@ -44,7 +49,7 @@ export class MarkChecks {
     return this.#inTurn(() => this.#renamed.check())
   }
 
-  /** Looks for marks that were deleted in a shared store. That reads the history, so only `status` asks for it. */
+  /** Looks for marks that were deleted or lowered in a shared store. That reads the history, so only `status` asks for it. */
   async sample(): Promise<void> {
     if (!this.#isShared) return
     this.#sampling ??= this.#inTurn(() => this.#lost.compareSample()).then(

@@ -76,6 +76,11 @@ export class Recording {
   /** The part of the report that is in memory. */
   known(): ReplicaReport {
     const { recorder, conditions, config } = this.#dependencies
-    return { records: recorder.read(), modes: digestModes(config()), conditions: conditions.list() }
+    return {
+      records: recorder.read(),
+      modes: digestModes(config()),
+      conditions: conditions.list(),
+      possibleLosses: this.marks.possibleLosses,
+    }
   }
 }

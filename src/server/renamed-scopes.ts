@@ -13,7 +13,8 @@ import { findRename, type Rename } from '../routing/rename.ts'
 import type { Store } from '../store/store.ts'
 import type { History, HistoryEntry } from '../telemetry/history/history.ts'
 import { MAX_SENDER } from '../telemetry/history/tally.ts'
-import { COMPARED_SCOPES, hasOnlySealedTokens, OF_MARKS } from './lost-marks.ts'
+import { hasOnlySealedTokens } from './key-changes.ts'
+import { COMPARED_SCOPES, findTooLow, LowMarks, OF_MARKS } from './low-marks.ts'
 import { SavedState } from './saved-state.ts'
 import type { Snapshot } from './settings.ts'
 
@@ -46,9 +47,8 @@ interface Affected extends Rename {
   readonly until: number
 }
 
-/** The newest writes are routed again, a page at a time. */
+/** How many of the newest writes are routed again. */
 export const COMPARED_WRITES = 10_000
-const PAGE = 1_000
 
 /** The methods reject if the store or the history fails. */
 export class RenameCheck {
@@ -57,6 +57,7 @@ export class RenameCheck {
   /** The settings that were last compared with the history. */
   #compared: Snapshot['config'] | undefined
   readonly #atStart: Snapshot['config']
+  #renamed: LowMarks<Affected> | undefined
   #affected: readonly Affected[] = []
   #renamedAt = 0
 
@@ -74,7 +75,7 @@ export class RenameCheck {
     if (this.#compared !== snapshot.config) {
       await this.#compare(snapshot)
       this.#compared = snapshot.config
-    } else if (wasRaised) this.#affected = await this.#stillOpen(this.#affected, this.#renamedAt)
+    } else if (wasRaised) this.#affected = (await this.#renamed?.recheck()) ?? []
     if (Date.now() - this.#renamedAt >= EXPIRES_AFTER_MS) this.#affected = []
     // A reload has a log line of its own.
     this.#report(wasRaised || snapshot.config !== this.#atStart)
@@ -92,54 +93,52 @@ export class RenameCheck {
     const isOpen = now - naming.renamedAt < EXPIRES_AFTER_MS
     // A sealed token is valid only under the name that it was issued for.
     const mayAffect = (hasChanged || isOpen) && !hasOnlySealedTokens(snapshot.config)
-    const renamed = mayAffect ? await this.#findRenamed(snapshot, naming) : []
-    this.#affected = await this.#stillOpen(renamed, isOpen ? naming.renamedAt : now)
+    this.#renamedAt = isOpen ? naming.renamedAt : now
+    this.#renamed = mayAffect ? this.#listRenamed(snapshot, naming) : undefined
+    this.#affected = (await this.#renamed?.recheck()) ?? []
     const isNew = hasChanged && this.#affected.some(({ until }) => until >= naming.renamedAt)
     this.#renamedAt = isNew ? now : naming.renamedAt
     this.#saved.save({ ...naming, renamedAt: this.#renamedAt })
   }
 
-  async #findRenamed({ routes }: Snapshot, { since, observedUntil }: Naming): Promise<Affected[]> {
-    const scopes = new LeasableScopes(() => routes)
-    const found = new Map<string, Affected>()
-    for await (const entry of this.#writes(since)) {
-      const { route = '', scope: from, method, path } = entry
-      const [token, until] = [parseToken(entry.token ?? ''), Date.parse(entry.until)]
-      if (from === undefined || method === undefined || path === undefined) continue
-      // The history has cut such a path.
-      if (path.length >= MAX_SENDER || path.includes('…')) continue
-      if (token === undefined || until <= (observedUntil[route] ?? 0)) continue
-      const rename = findRename(routes, scopes, { method, path, scope: from })
-      const key = JSON.stringify([from, rename])
-      if (rename !== undefined && !found.has(key)) found.set(key, { ...rename, from, token, until })
-      if (found.size === COMPARED_SCOPES) break
-    }
-    return [...found.values()]
-  }
-
-  /** Newest first. */
-  async *#writes(since: number): AsyncGenerator<HistoryEntry> {
-    let before = Number.MAX_SAFE_INTEGER
-    for (let read = 0; read < COMPARED_WRITES; read += PAGE) {
-      const query = { events: ['write', 'takeover'] as const, since, before, limit: PAGE }
-      const page = await this.#dependencies.history.find(query)
-      yield* page
-      if (page.length < PAGE) return
-      before = Date.parse(page.at(-1)?.at ?? '')
-    }
+  #listRenamed(snapshot: Snapshot, naming: Naming): LowMarks<Affected> {
+    return new LowMarks<Affected>({
+      history: this.#dependencies.history,
+      query: { events: ['write', 'takeover'], since: naming.since },
+      maxEntries: COMPARED_WRITES,
+      expect: (entries) => findRenamed(entries, snapshot, naming),
+      keepLow: (affected) => this.#stillOpen(affected),
+    })
   }
 
   /** Those in which an old owner would still pass. */
-  async #stillOpen(affected: readonly Affected[], renamedAt: number): Promise<Affected[]> {
+  async #stillOpen(affected: readonly Affected[]): Promise<Affected[]> {
+    const { store } = this.#dependencies
+    const capped = await Promise.all(
+      affected.map(async (one) => {
+        // A prune may have replaced the old mark with a floor for all scopes, or a reset may have lowered it.
+        const old = (await store.read(one.from))?.mark
+        if (old === undefined) return []
+        return { ...one, token: old < one.token ? old : one.token }
+      }),
+    )
+    const marked = capped.flat()
+    const named = marked.flatMap((one) => (one.to === undefined ? [] : { ...one, scope: one.to }))
+    const unnamed = marked.filter(({ to }) => to === undefined)
+    return [...(await findTooLow(store, named)), ...(await this.#stillOpenInRoute(unnamed))]
+  }
+
+  /** If the new name is unknown, any later mark of the route stands for it. So does the floor of a resume. */
+  async #stillOpenInRoute(affected: readonly Affected[]): Promise<Affected[]> {
+    if (affected.length === 0) return []
     const { store, history, settings } = this.#dependencies
-    const markOf = async (scope: string) => (await store.read(scope))?.mark
     const scopes = new LeasableScopes(() => settings().routes)
-    const later = affected.every(({ to }) => to !== undefined)
-      ? []
-      : await history.find({ events: OF_MARKS, since: renamedAt, limit: COMPARED_SCOPES })
-    // If the new name is unknown, any later mark of the route stands for it.
+    const { floor } = await store.maintenance.status()
+    const query = { events: OF_MARKS, since: this.#renamedAt, limit: COMPARED_SCOPES }
+    const later = await history.find(query)
     const highestOf = (route: string) =>
       highest(
+        floor,
         ...later
           .filter(({ scope = '' }) => scopes.someRouteOf(scope, (label) => label === route))
           .map(({ token = '' }) => parseToken(token)),
@@ -147,17 +146,10 @@ export class RenameCheck {
     const standIns = new Map(
       unique(affected.map(({ route }) => route)).map((one) => [one, highestOf(one)]),
     )
-    const open = await Promise.all(
-      affected.map(async (one) => {
-        // A prune may have replaced the old mark with a floor for all scopes, or a reset may have lowered it.
-        const old = await markOf(one.from)
-        if (old === undefined) return []
-        const token = old < one.token ? old : one.token
-        const mark = one.to === undefined ? standIns.get(one.route) : await markOf(one.to)
-        return mark !== undefined && mark >= token ? [] : { ...one, token }
-      }),
-    )
-    return open.flat()
+    return affected.filter(({ route, token }) => {
+      const mark = standIns.get(route)
+      return mark === undefined || mark < token
+    })
   }
 
   #report(isLogged: boolean): void {
@@ -182,6 +174,28 @@ export class RenameCheck {
       },
     )
   }
+}
+
+/** The newest write of each rename. */
+function findRenamed(
+  entries: readonly HistoryEntry[],
+  { routes }: Snapshot,
+  { observedUntil }: Naming,
+): Affected[] {
+  const scopes = new LeasableScopes(() => routes)
+  const found = new Map<string, Affected>()
+  for (const entry of entries) {
+    const { route = '', scope: from, method, path } = entry
+    const [token, until] = [parseToken(entry.token ?? ''), Date.parse(entry.until)]
+    if (from === undefined || method === undefined || path === undefined) continue
+    // The history has cut such a path.
+    if (path.length >= MAX_SENDER || path.includes('…')) continue
+    if (token === undefined || until <= (observedUntil[route] ?? 0)) continue
+    const rename = findRename(routes, scopes, { method, path, scope: from })
+    const key = JSON.stringify([from, rename])
+    if (rename !== undefined && !found.has(key)) found.set(key, { ...rename, from, token, until })
+  }
+  return [...found.values()]
 }
 
 function nextNaming(

@@ -115,11 +115,8 @@ test('a backup, and its restore after the loss of the store', async (t) => {
   await stop(proxy)
   await rm(path.join(folder, 'data/fence.db'))
   const restore = section(OPERATIONS, 'Restore').replace('waits 10s', 'waits 1s')
-  await assertTranscript(restore, async (command) => {
-    const output = await run(command)
-    if (command.includes(' restore ')) await start()
-    return output
-  })
+  await assertTranscript(restore, run)
+  await start()
   assert.match(await run('fencing-proxy status'), /^All is well/)
 })
 

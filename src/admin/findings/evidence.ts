@@ -5,6 +5,7 @@ import type { Config } from '../../config/config.ts'
 import type { OtherSession } from '../../fence/replica/status.ts'
 import type { reportFencing } from '../../routing/fencing-settings.ts'
 import type { Routes } from '../../routing/route.ts'
+import type { HistoryEntry } from '../../telemetry/history/history.ts'
 import {
   NIGHTLY_MS,
   type Example,
@@ -28,6 +29,18 @@ export interface ReplicaReport {
   readonly historyTrouble?: string | undefined
   /** Absent in 0.3.0. */
   readonly conditions?: readonly Condition[] | undefined
+  /** Absent up to 0.4.0. */
+  readonly possibleLosses?: readonly PossibleLoss[] | undefined
+}
+
+/** A mark in a shared store that is below a token in a replica's history. A reset may explain that. */
+export interface PossibleLoss {
+  readonly scope: string
+  readonly token: string
+  /** When a higher token was last the mark, in ms since 1970. */
+  readonly usedAt: number
+  /** When the replica noticed it. */
+  readonly at: number
 }
 
 /** The records, and the settings to judge them by. Times are ms since 1970. */
@@ -52,6 +65,8 @@ export interface Evidence extends Recorded {
   /** See `ScopeList`. */
   readonly settlingMs: number
   readonly stale?: ForwardedStale
+  /** The resets in the histories of all replicas. */
+  readonly resets?: readonly HistoryEntry[]
 }
 
 /** The records of all replicas. Those of routes that were removed are included. */

@@ -41,7 +41,7 @@ export interface StoreFailing extends Judged {
   readonly trouble: string
 }
 
-/** The history knew higher tokens than the store. */
+/** The history knows higher tokens than the store. It is only a warning if an unknown reset may explain that. */
 export interface MarksLost extends Judged {
   readonly kind: 'marks_lost'
   readonly at: string

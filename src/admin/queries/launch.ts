@@ -1,6 +1,8 @@
-/** Says how the proxy was started, so that advice can print complete commands. Pure. */
+/** Says how the proxy was started, so that advice can print complete commands. */
+import { resolve } from 'node:path'
 import { formatAddress } from '../../base/address.ts'
 import type { Config } from '../../config/config.ts'
+import { STORE_FILE } from '../../config/volume.ts'
 import { draft } from '../../routing/suggest/draft.ts'
 import type { Launch, RoutesGiven } from '../views.ts'
 
@@ -27,7 +29,15 @@ export function describeLaunch({ serve, file, given }: Invocation, config: Confi
     },
     run,
     tokenHeader: token.header,
+    storeFlags: storeFlagsOf(file, config),
   }
+}
+
+/** `--data` selects `fence.db` in that directory, whatever the file says. */
+function storeFlagsOf(file: string | undefined, { store, data }: Config): string[] {
+  const flags = file === undefined ? [] : ['--config', file]
+  const isInData = store.type === 'sqlite' && resolve(store.path) === resolve(data, STORE_FILE)
+  return isInData ? [...flags, '--data', resolve(data)] : flags
 }
 
 /** `run` cannot use a Unix socket, so only the user knows the URL in front of one. */

@@ -97,6 +97,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     settings,
     settlingMs: replica.status.settlingMs,
     stale: forwarded,
+    resets: lately.resets,
   }
   const lookAgain = () =>
     void overviewOf(dependencies).catch((error: unknown) => reportFailure(log, error))
@@ -136,19 +137,21 @@ function isRecent({ until }: HistoryEntry, now: number): boolean {
 type Lately = Awaited<ReturnType<typeof readLately>>
 
 /** Each kind has a query of its own, so that a frequent one cannot displace the others. */
-async function readLately({ scopes }: OverviewDependencies) {
+async function readLately({ scopes, config }: OverviewDependencies) {
   const now = Date.now()
   let trouble: string | undefined
   const find = (events: readonly HistoryEvent[], periodMs = RECENT_MS, limit = 10 * MAX_RECENT) =>
-    scopes.history({ events, since: now - periodMs, limit }).catch((error: unknown) => {
-      if (!(error instanceof HistoryError)) throw error
-      trouble = error.message
-      return [] as HistoryEntry[]
-    })
+    scopes
+      .history({ events, since: Math.max(0, now - periodMs), limit })
+      .catch((error: unknown) => {
+        if (!(error instanceof HistoryError)) throw error
+        trouble = error.message
+        return [] as HistoryEntry[]
+      })
   const [blocked, stale, resets, refused, manual, owners, passed, slow] = await Promise.all([
     find(['lease_refused', 'barrier_timeout'], LATELY_MS, MOST_BUSY),
     find(['stale_write'], NIGHTLY_MS),
-    find(['reset_by_hand'], NIGHTLY_MS),
+    find(['reset_by_hand'], config().history.keepMs),
     find(['unissued_write', 'write_refused', 'superseded']),
     find(['released_by_hand', 'raised_by_hand'], NIGHTLY_MS, MOST_BUSY),
     find(['takeover', 'lease_granted', ...LEASE_ENDS]),

@@ -24,6 +24,12 @@ export function runCommand({ run }: Launch, scope: string, hasLeases: boolean): 
   return `${shellWords([...run, '--scope', scope])}${token} -- COMMAND {url}`
 }
 
+/** Only the operator can know the generation. */
+export function resumeCommand(launch: Launch | undefined): string {
+  const words = ['fencing-proxy', 'store', 'resume', ...(launch?.storeFlags ?? [])]
+  return `${shellWords(words)} --generation GENERATION`
+}
+
 function shellWords(words: readonly string[]): string {
   return words.map((word) => (/^--[a-z-]*$/.test(word) ? word : quoted(word))).join(' ')
 }

@@ -29,7 +29,7 @@ export function describeFinding(finding: Finding, overview: Overview): Described
     case 'store_failing':
       return storeFailing(finding, overview)
     case 'marks_lost':
-      return marksLost(finding, now)
+      return marksLost(finding, overview, now)
     case 'below_floor':
       return belowFloor(finding, now)
     case 'condition':

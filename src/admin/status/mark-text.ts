@@ -4,26 +4,52 @@ import type { Advice } from '../diagnosis/advice.ts'
 import { wasLetThrough } from '../diagnosis/entries.ts'
 import { isOutlier } from '../diagnosis/high-mark.ts'
 import type { MarksLost } from '../findings/finding.ts'
-import type { Overview, RecentEntry, ScopeView } from '../views.ts'
+import type { Launch, Overview, RecentEntry, ScopeView } from '../views.ts'
 import { command, counted, readable, zonedTime } from '../words.ts'
+import { resumeCommand } from './commands.ts'
 import type { Described } from './wording.ts'
 
-export function marksLost({ at, count, scope, token }: MarksLost, now: number): Described {
-  return {
-    title: 'The store has lost marks.',
-    text: `Since ${zonedTime(Date.parse(at), now)}, the history knows higher tokens than the store in at least ${counted(count, 'scope')}, such as ${readable(token)} in ${readable(scope)}. No reset or prune explains that. Stale tokens can pass again.`,
-    advice: [
-      {
-        what: 'Stop the proxy, and put the right store back, or restore a backup.',
-        why: 'See "Restore" in the manual.',
-      },
-      {
-        what: 'If marks stay missing, raise each to its last token.',
-        why: 'status then names the next scope. Or stop all workers that were running, and give the new ones a higher generation.',
-        command: command('raise', scope, token),
-      },
-    ],
+export function marksLost(finding: MarksLost, { launch }: Overview, now: number): Described {
+  const { severity, at, count, scope, token } = finding
+  const facts = `Since ${zonedTime(Date.parse(at), now)}, the history knows higher tokens than the store in at least ${counted(count, 'scope')}, such as ${readable(token)} in ${readable(scope)}.`
+  if (severity === 'action') {
+    return {
+      title: 'The store has lost marks.',
+      text: `${facts} No reset or prune explains that. Stale tokens can pass again, also in scopes that the history does not know.`,
+      advice: [WRONG_STORE, ...adviseResume(launch)],
+    }
   }
+  return {
+    title: 'The store may have lost marks.',
+    text: `${facts} The proxy cannot tell whether the store has gone back or an operator has reset these marks, because it has found no record of a reset. If the store has gone back, stale tokens can pass again.`,
+    advice: [MAYBE_RESET, ...adviseResume(launch)],
+  }
+}
+
+const WRONG_STORE: Advice = {
+  what: 'If the proxy has only opened the wrong store, start it with the right one.',
+  why: 'Otherwise take the next two steps. With external tokens, restoring a backup is not enough, because it lacks the newest marks.',
+}
+
+const MAYBE_RESET: Advice = {
+  what: 'Find out whether the store was restored, or these marks were reset.',
+  why: 'After a reset, do nothing: this warning ends after 26 hours. Otherwise take the next two steps.',
+}
+
+/** The recovery from lost marks, for every store. */
+function adviseResume(launch: Launch | undefined): Advice[] {
+  return [
+    {
+      what: 'Choose a new generation, and prepare the workers and token.max for it.',
+      why: "It must be above the generation of every token so far, which is 0 for plain numbers. With generation 1, workers send 1.42 instead of 42, but only for locks that they take from now on. Workers that use the proxy's leases need no change. This step alone protects only the scopes that the workers write again.",
+    },
+    {
+      what: 'Then stop all proxies that use the store, run this command, and start them again.',
+      why: "Replace GENERATION with the new generation, and use the proxy's directory and environment. Afterwards, every token of a lower generation is refused in every scope, and all leases have ended.",
+      command: resumeCommand(launch),
+      isNextStep: true,
+    },
+  ]
 }
 
 const KEEP_OBSERVING: Advice = {

@@ -141,6 +141,9 @@ export function addConsoleCommands(program: Command, host: Host): void {
   addManualCommand(program, (text) => host.print(text))
 }
 
+/** The start of a command that must be told where the proxy is, and does not say so yet. */
+const LACKS_PLACE = /^fencing-proxy (store resume|(?!serve|run|store)[a-z]+)\b(?! --(config|data) )/
+
 async function run(
   host: Host,
   flags: DataDirFlags,
@@ -151,8 +154,7 @@ async function run(
     const value = flags[flag]
     return value === undefined ? [] : [` --${flag} ${quoted(value)}`]
   })
-  const again = (command: string) =>
-    command.replace(/^fencing-proxy (?!serve|run)[a-z]+/, (start) => start + place.join(''))
+  const again = (command: string) => command.replace(LACKS_PLACE, (start) => start + place.join(''))
   try {
     await use({ host, proxy: new AdminClient(foldersOf(flags, host.env)), again })
   } catch (error) {

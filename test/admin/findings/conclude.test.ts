@@ -114,7 +114,7 @@ test('each condition of each replica is a finding with its own severity', () => 
   ])
 })
 
-test('lost marks at any replica need action for 26 hours, whatever has worked or changed since', () => {
+test('lost marks at any replica need action until it withdraws them, whatever has worked or changed since', () => {
   const [one, other] = replicas()
   const at = one.now
   other.recorder.lostMarks = { at, ...LOST }
@@ -133,7 +133,9 @@ test('lost marks at any replica need action for 26 hours, whatever has worked or
     restart(other, { upstream: 'http://127.0.0.1:2' }).findings()[0],
     'action marks_lost',
   )
-  assert.deepEqual(play(other, '1h').findings(), [])
+  assert.deepEqual(play(other, '1h').findings(), ['action marks_lost'])
+  other.recorder.lostMarks = undefined
+  assert.deepEqual(other.findings(), [])
 })
 
 test('the floor of a prune needs action from three scopes on, at all replicas, for 26 hours', () => {

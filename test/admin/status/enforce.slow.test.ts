@@ -6,6 +6,7 @@ import { Barrier } from '../../../src/fence/barrier.ts'
 import type { Builders } from '../../../src/server/builders.ts'
 import { acquire, leased } from '../../lease/asks.ts'
 import { problem, readMetric, until } from '../../support/harness.ts'
+import { expectConditions } from './conditions.ts'
 import { HOUR, JOBS, MINUTE, stage, type Stage } from './stage.ts'
 
 const metric = (it: Stage, kind: string) => readMetric(it.adminPort, 'fencing_findings', { kind })
@@ -250,7 +251,7 @@ test('failed writes add up across routes', async (t) => {
   await it.expect('action writes_failing')
 })
 
-test('a deleted store is a warning at the start, and a finding for 26 hours', async (t) => {
+test('a deleted store is a warning at the start, and a finding while the history has its marks', async (t) => {
   const it = await stage(t)
   const warnings = () => it.log.filter(({ event }) => event === 'store_warning').length
   await it.send('PUT /jobs/17/state', 42)
@@ -260,12 +261,12 @@ test('a deleted store is a warning at the start, and a finding for 26 hours', as
   await it.expect('action marks_lost')
   await it.run('status')
 
+  it.pass(29 * 24 * HOUR)
+  await it.restart()
+  assert.equal((await it.overview()).findings[0]?.kind, 'marks_lost')
   it.pass(25 * HOUR)
   await it.restart()
-  await it.expect('action marks_lost')
-  it.pass(HOUR)
-  await it.restart()
-  await it.expect()
+  await expectConditions(it)
   assert.equal(warnings(), 1)
   it.assertOutput('lost-marks')
 })

@@ -99,14 +99,13 @@ test('a backup works after the working directory is deleted with the data in it'
 
 const loseStore = (it: Stage) => it.restart(undefined, {}, () => rm(`${it.data}/fence.db`))
 
-test('lost marks are reported until the printed commands have raised the last of them', async (t) => {
+test('lost marks are reported until the last of them has been raised', async (t) => {
   const it = await afterWrites(t)
   await loseStore(it)
   await it.send('PUT /jobs/17/state', 41)
   for (let i = 0; i < 2; i++) {
     await expectConditions(it, LOST)
-    const [, scope, token] =
-      /raise .*(\/jobs\/\d+) (\d+)$/m.exec((await it.run('status')).text) ?? []
+    const [, token, scope] = /such as (\d+) in (\S+)\./.exec((await it.run('status')).text) ?? []
     assert.equal((await it.run(`raise ${scope} ${token}`)).code, 0)
   }
   await expectConditions(it)
@@ -114,12 +113,12 @@ test('lost marks are reported until the printed commands have raised the last of
   await expectConditions(it)
 })
 
-test('a new generation ends the finding, also after a restart', async (t) => {
-  const it = await afterWrites(t)
+test('with leases, a new store is reported for 26 hours, because no earlier token can pass', async (t) => {
+  const it = await stage(t, { leases: true })
+  await release(it.port, (await leased(it.port, { scope: '/jobs/17' })).lease)
   await loseStore(it)
-  await it.send('PUT /jobs/19/state', 100)
   await expectConditions(it, LOST)
-  await it.send('PUT /jobs/17/state', '1.1')
+  it.pass(26 * HOUR)
   await expectConditions(it)
   await it.restart()
   await expectConditions(it)

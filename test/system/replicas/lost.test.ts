@@ -4,11 +4,13 @@ import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
-import { temporaryFolder, until, write } from '../../support/harness.ts'
+import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { expectConditions } from '../../admin/status/conditions.ts'
 import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
-import { startFleet, type SharedStore } from './fleet.ts'
+import { command } from '../../cli/console.ts'
+import { startProgram, type Started } from '../../support/program.ts'
+import { isReady, startFleet, TTL_MS, type SharedStore } from './fleet.ts'
 import { CLI } from '../../support/built.ts'
 
 /** The store goes back to an earlier state: it was restored, or an asynchronous standby took over. */
@@ -81,22 +83,27 @@ test(
   },
 )
 
+async function restorableEtcd(t: TestContext) {
+  const etcd = await startEtcd(t)
+  const [member] = etcd.members
+  assert.ok(member !== undefined)
+  const snapshot = path.join(await temporaryFolder(t), 'snapshot')
+  const fall = async () => {
+    await member.stop()
+    await etcd.restore(member, snapshot)
+    member.start()
+    await etcd.ready()
+  }
+  const remember = () => etcd.ctl('snapshot', 'save', snapshot)
+  const store: SharedStore = { type: 'etcd', endpoints: etcd.endpoints, prefix: '/fence/' }
+  return { store, remember, fall }
+}
+
 test(
   'after etcd was restored from a snapshot, all replicas refuse writes until an operator resumes',
   { skip: NO_ETCD },
   async (t) => {
-    const etcd = await startEtcd(t)
-    const [member] = etcd.members
-    assert.ok(member !== undefined)
-    const snapshot = path.join(await temporaryFolder(t), 'snapshot')
-    const fall = async () => {
-      await member.stop()
-      await etcd.restore(member, snapshot)
-      member.start()
-      await etcd.ready()
-    }
-    const remember = () => etcd.ctl('snapshot', 'save', snapshot)
-    const store: SharedStore = { type: 'etcd', endpoints: etcd.endpoints, prefix: '/fence/' }
+    const { store, remember, fall } = await restorableEtcd(t)
     await loseMarks(t, store, remember, fall)
   },
 )
@@ -114,3 +121,99 @@ test('status notices marks that were deleted by hand', { skip: WITHOUT_POSTGRES 
   await promisify(execFile)(process.execPath, raise)
   await expectConditions(replica)
 })
+
+/** `fall` puts the store back to what it was when `remember` was called. */
+async function restoreWhileStopped(
+  t: TestContext,
+  store: SharedStore,
+  remember: () => Promise<unknown>,
+  fall: () => Promise<unknown>,
+): Promise<void> {
+  const start = await replicaWithHistory(t, store)
+  const first = await start()
+  assert.equal((await write(first.port, 5)).status, 200)
+  await stop(first)
+  await remember()
+  const second = await start()
+  assert.equal((await write(second.port, 6)).status, 200)
+  await stop(second)
+  await fall()
+
+  const third = await start()
+  await expectConditions(third, 'action marks_lost')
+  const { output } = await command(['status', '--config', third.file])
+  const [, printed = ''] = /^ +fencing-proxy (store resume .*)/m.exec(output) ?? []
+  await stop(third)
+  const args = printed.replace('GENERATION', '1').split(' ')
+  await promisify(execFile)(process.execPath, [CLI, ...args])
+  const fourth = await start()
+  await expectConditions(fourth)
+  assert.equal((await write(fourth.port, 5)).status, 409)
+}
+
+/** Returns a function that starts the replica, always with the same data directory. */
+async function replicaWithHistory(t: TestContext, store: SharedStore) {
+  const [api, folder] = await Promise.all([startUpstream(t), temporaryFolder(t)])
+  const settings = { store: { ...store, sessionTtl: `${TTL_MS}ms` }, fence: { settle: '100ms' } }
+  return async () => {
+    const replica = await startProgram(t, api.url, { folder, settings })
+    await until(() => isReady(replica), 'the replica is ready')
+    return replica
+  }
+}
+
+async function stop({ child, ended }: Started): Promise<void> {
+  child.kill('SIGTERM')
+  await ended
+}
+
+test(
+  'status notices that PostgreSQL was restored while the replica was stopped',
+  { skip: WITHOUT_POSTGRES },
+  async (t) => {
+    const server = await startPostgres(t)
+    await server.sql('CREATE DATABASE live')
+    const url = `postgres://postgres@127.0.0.1:${server.port}/live`
+    const remember = () => server.sql('CREATE DATABASE backup TEMPLATE live')
+    const fall = async () => {
+      await server.sql('DROP DATABASE live')
+      await server.sql('ALTER DATABASE backup RENAME TO live')
+    }
+    await restoreWhileStopped(t, { type: 'postgres', url, schema: 'fencing' }, remember, fall)
+  },
+)
+
+test(
+  'status notices that etcd was restored while the replica was stopped',
+  { skip: NO_ETCD },
+  async (t) => {
+    const { store, remember, fall } = await restorableEtcd(t)
+    await restoreWhileStopped(t, store, remember, fall)
+  },
+)
+
+test(
+  "a reset in another replica's history explains a lower mark",
+  { skip: WITHOUT_POSTGRES },
+  async (t) => {
+    const { url } = await startPostgres(t)
+    const store = { type: 'postgres', url, schema: 'fencing' } as const
+    const [startA, startB] = [
+      await replicaWithHistory(t, store),
+      await replicaWithHistory(t, store),
+    ]
+    const [a, b] = await Promise.all([startA(), startB()])
+    assert.equal((await write(a.port, 48_005)).status, 200)
+    await Promise.all([stop(a), stop(b)])
+    const args = [CLI, 'reset', '/jobs/17', '7', '--yes', '--config', b.file]
+    await promisify(execFile)(process.execPath, args)
+
+    const withReset = await startB()
+    assert.equal((await write(withReset.port, 8)).status, 200)
+    const without = await startA()
+    await until(() => without.events('store_warning').length > 0, 'it has compared its history')
+    await expectConditions(without)
+    await stop(withReset)
+    await expectConditions(without, 'warning marks_lost')
+  },
+)
