@@ -76,7 +76,12 @@ test('reset frees a scope that a wrong token has locked', async (t) => {
   assert.equal(await resultsOf(locked, '1700000000', '43'), 'accepted stale')
   await assertCommand(locked, 'reset /jobs/17 43 --yes', 1, /in use by another process/)
   await locked.kill()
-  await assertCommand(locked, 'reset /jobs/17 43', 2, /freshly from the lock service.*--yes/)
+  await assertCommand(
+    locked,
+    'reset /jobs/17 43',
+    2,
+    /never issued the mark.*freshly from the lock service.*--yes/,
+  )
   await assertCommand(locked, 'reset /jobs/17 1 --yes', 1, /granted for the token 2\./)
   await assertCommand(
     locked,

@@ -22,11 +22,17 @@ interface Flags extends DataDirFlags {
 }
 
 const HELP = `
+Reset a mark only if the lock service never issued it. If the service has begun to
+count again, a reset lets stale owners write, so begin a new generation instead.
+
 Example, after a client has sent a timestamp as its token:
   1. Correct that client, and stop all proxies that use the store.
   2. Take a fresh token from the lock service, such as 43.
   3. fencing-proxy reset /jobs/17 43 --yes
   4. Start the proxies.`
+
+const NEVER_ISSUED =
+  'Reset only if the lock service never issued the mark. If it has begun to count again, stale owners have higher tokens, so begin a new generation instead'
 
 const FRESH =
   'Take the token freshly from the lock service: with an older one, stale owners can write again'
@@ -54,7 +60,7 @@ async function runReset(host: Host, scope: string, text: string, flags: Flags): 
   if (flags.yes !== true) {
     host.fail(
       'usage',
-      `this lets every token from ${text} on write to ${sanitize(scope)} again. ${FRESH}. Stop all proxies, then confirm with --yes. Nothing was changed`,
+      `this lets every token from ${text} on write to ${sanitize(scope)} again. ${NEVER_ISSUED}. ${FRESH}. Stop all proxies, then confirm with --yes. Nothing was changed`,
     )
     return
   }

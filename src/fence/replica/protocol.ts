@@ -288,4 +288,4 @@ const WAS_EVICTED =
   'this replica was unresponsive, so the others evicted it; it is opening a new session'
 
 export const MARKS_MISSING =
-  'the store has lost marks, so stale writes could pass; make sure that it has its latest data, start a new generation at every token source, then run: fencing-proxy store resume --generation N'
+  'the store has lost marks, so stale writes could pass; make sure that it has its latest data, start a new generation at every token source, and allow it in token.max, then run: fencing-proxy store resume --generation N'

@@ -27,6 +27,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import Sqlite, { type Database } from 'better-sqlite3'
 import { formatDuration } from '../../base/duration.ts'
 import { codeOf } from '../../base/errors.ts'
+import { makeFolderSync } from '../../base/folder.ts'
+import { retain } from '../../base/sqlite-objects.ts'
 import { backUp } from './backup.ts'
 import { MARKER_SUFFIX } from './complete.ts'
 import {
@@ -36,7 +38,6 @@ import {
   StoreFileError,
   fsyncPath,
   giveTo,
-  makeFolder,
   MODE,
   openFile,
   removeDraft,
@@ -87,7 +88,7 @@ export async function restore(
   const aside = `${store}.before-restore-${new Date().toISOString().replace(/\W/g, '')}`
   try {
     checkReadable(file)
-    makeFolder(dirname(store))
+    makeFolderSync(dirname(store))
     const backup = copyMarks(file, draft)
     let target = openTarget(location, report)
     const wasMissing = target === 'missing'
@@ -277,7 +278,7 @@ function findGenerationIn(store: string): bigint | undefined {
   const alias = draftOf(store)
   try {
     keep(store, alias)
-    const db = new Sqlite(alias, { readonly: true })
+    const db = retain(new Sqlite(alias, { readonly: true }))
     try {
       // Otherwise SQLite reads nothing of a file that is cut short.
       db.unsafeMode().pragma('writable_schema = ON')

@@ -92,9 +92,14 @@ function openOrCreate(
       )
     }
   }
-  if (!request.create || !existsSync(dirname(path))) {
+  if (!request.create) {
     throw new StoreError(
-      `there is no store ${path}. Name it with --data DIR, or --config FILE. If it is lost, also make sure that its folder exists, and the command creates a new one`,
+      `there is no store ${path}. Name it with --data DIR, or --config FILE. With either flag, a lost store is created anew`,
+    )
+  }
+  if (!existsSync(dirname(path))) {
+    throw new StoreError(
+      `there is no store ${path}, and no folder for it. Check the path, the working directory, and that the volume is mounted. If the folder is lost, create it for the user of the proxy, and repeat this command`,
     )
   }
   createResumed(path, request)
