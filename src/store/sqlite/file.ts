@@ -49,6 +49,7 @@ export const MODE = 0o600
 
 // No remedy may lead to a new store: it has no marks, so stale writes would pass.
 const RESTORE = 'restore a backup (fencing-proxy restore FILE)'
+const THEN_RESUME = 'and then lock old owners out (fencing-proxy store resume --generation N)'
 const CHECK_PATH = 'check the path (--data, store.path), and that its volume is mounted'
 
 /** Why a store file cannot be opened, other than a disk error. */
@@ -248,7 +249,7 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
   // Has to be checked first: SQLite creates a missing `-wal`, deletes a damaged one, and applies any other.
   const wal = inspectWal(path).kind
   if (wal === 'mismatched') throw mismatched(path)
-  if (wal === 'damaged') throw incomplete(path, `has a damaged ${walOf(path)}, and has lost`)
+  if (wal === 'damaged') throw incomplete(path, `has a damaged ${walOf(path)}, and may have lost`)
   const db = retain(new Database(path, { fileMustExist: true, timeout: 0 }))
   let hasAllMarks = false
   try {
@@ -292,14 +293,14 @@ function removeMarker(path: string): void {
 function incomplete(path: string, what: string): StoreFileError {
   return new StoreFileError(
     'incomplete',
-    `the store ${path} ${what} its latest marks; put both files back as they were, or ${RESTORE}. If you know that no mark is missing, keep a copy of the files, and run: echo ${COMPLETE} > '${walOf(path)}'`,
+    `the store ${path} ${what} its latest marks; put both files back as they were. Otherwise ${RESTORE}, ${THEN_RESUME}. The following override discards all marks of the -wal, so stale writes can pass until you resume. To use it, keep a copy of the files, and run: echo ${COMPLETE} > '${walOf(path)}'`,
   )
 }
 
 function mismatched(path: string): StoreFileError {
   return new StoreFileError(
     'mismatched',
-    `the store ${path} and ${walOf(path)} do not belong together, and are left as they are: they are from different times or different stores, so marks would be lost. Copy the files of the stopped proxy again, into an empty folder, or ${RESTORE}. If you know that ${path} is the latest, and was copied after a stop, move its -wal away, and that of history.db too`,
+    `the store ${path} and ${walOf(path)} do not belong together, and are left as they are: they are from different times or different stores, so marks would be lost. Copy the files of the stopped proxy again, into an empty folder, or ${RESTORE}. Moving the -wal away discards its marks. If you know that ${path} is the latest, and was copied after a stop, move its -wal away, and that of history.db too`,
   )
 }
 

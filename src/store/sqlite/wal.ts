@@ -1,22 +1,25 @@
 /**
  * Checks a `-wal` before SQLite opens it. SQLite takes the first invalid byte for the end of the log, and drops
- * all later commits without an error. "WAL FILE FORMAT" in SQLite's wal.c describes the layout.
+ * all later commits without an error.
  *
  * A crash can tear only the last transaction, because each is synced before the next begins. So an invalid frame
- * is damage if another transaction follows its own.
+ * is damage if another transaction follows its own. Where a tear and damage look alike, it counts as damage. The
+ * exception is a log whose invalid part may be one transaction, because every power failure can leave that.
  */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
 import { retain } from '../../base/sqlite-objects.ts'
 import { belongsTo, type Log, type Page } from './stamp.ts'
+import {
+  FRAME_HEADER_BYTES,
+  HEADER_BYTES,
+  isValidHeader,
+  readFrames,
+  type Frame,
+} from './wal-frames.ts'
 
-const HEADER_BYTES = 32
-const FRAME_HEADER_BYTES = 24
-/** With the lowest bit set, checksums read big-endian words. */
-const MAGIC = 0x377f0682
-
-/** An operator writes this into the `-wal` to declare that no mark is missing. SQLite ignores it. */
+/** An operator replaces the `-wal` with this to declare that the main file has all marks. SQLite ignores it. */
 export const COMPLETE = 'complete'
 
 export type Wal =
@@ -27,8 +30,6 @@ export type Wal =
   | { readonly kind: 'mismatched' }
   /** The damage begins after `intactBytes`. */
   | { readonly kind: 'damaged'; readonly intactBytes: number }
-
-type Checksum = readonly [number, number]
 
 export function walOf(path: string): string {
   return `${path}-wal`
@@ -54,7 +55,8 @@ function readWal(path: string): Wal {
     const length = readSync(fd, header, { position: 0 })
     if (header.toString('utf8', 0, length).trim() === COMPLETE) return USABLE
     if (length <= HEADER_BYTES || hasOnlyZeros(fd)) return EMPTY
-    const { isDamaged, intactBytes } = checkFrames(fd, viewOf(header))
+    if (!isValidHeader(header)) return { kind: 'damaged', intactBytes: 0 }
+    const { isDamaged, intactBytes } = checkFrames(readFrames(fd, header))
     if (isDamaged) return { kind: 'damaged', intactBytes }
     return belongsTo(path, logOf(fd, header, intactBytes)) ? USABLE : { kind: 'mismatched' }
   } finally {
@@ -85,41 +87,41 @@ function hasOnlyZeros(fd: number): boolean {
   return true
 }
 
-/** `intactBytes` is where the last transaction that SQLite would apply ends. */
-function checkFrames(fd: number, header: DataView): { isDamaged: boolean; intactBytes: number } {
-  const magic = header.getUint32(0)
-  const add = ([first, second]: Checksum, view: DataView, start: number, end: number): Checksum => {
-    for (let at = start; at < end; at += 8) {
-      first = (first + view.getUint32(at, magic === MAGIC) + second) >>> 0
-      second = (second + view.getUint32(at + 4, magic === MAGIC) + first) >>> 0
-    }
-    return [first, second]
-  }
-  let previous = { checksum: checksumAt(header, 24), isCommit: false }
-  if ((magic & ~1) !== MAGIC || !isSame(add([0, 0], header, 0, 24), previous.checksum))
-    return { isDamaged: true, intactBytes: 0 }
-
-  const frameBytes = FRAME_HEADER_BYTES + header.getUint32(8)
-  const frame = viewOf(Buffer.alloc(frameBytes))
+/**
+ * `intactBytes` is where the last transaction that SQLite would apply ends. The frames after it show a second
+ * transaction in one of two ways:
+ *
+ * - A frame continues the checksum of a commit.
+ * - There is a gap, a frame that is not current, and current frames follow it. Either a commit stands right before
+ *   the gap, or a page occurs on both sides of it. A transaction writes each page once.
+ *
+ * The frames of commits that have failed show neither: they continue no later commit, and leave no gap.
+ */
+function checkFrames(frames: Iterable<Frame>): { isDamaged: boolean; intactBytes: number } {
   let intactBytes = 0
   let hasEnded = false
-  for (
-    let at = HEADER_BYTES;
-    readSync(fd, frame, { position: at }) === frameBytes;
-    at += frameBytes
-  ) {
-    const checksum = checksumAt(frame, 16)
-    // Frames from before the last checkpoint have another salt. Those of a failed commit continue no later one.
-    const continues =
-      frame.getBigUint64(8) === header.getBigUint64(16) &&
-      isSame(
-        add(add(previous.checksum, frame, 0, 8), frame, FRAME_HEADER_BYTES, frameBytes),
-        checksum,
-      )
-    if (!continues) hasEnded = true
-    else if (hasEnded && previous.isCommit) return { isDamaged: true, intactBytes }
-    previous = { checksum, isCommit: frame.getUint32(4) !== 0 }
-    if (!hasEnded && previous.isCommit) intactBytes = at + frameBytes
+  /** The frame before, unless SQLite would apply it. */
+  let previous: Frame | undefined
+  let gap: { readonly followsCommit: boolean } | undefined
+  const pagesBeforeGap = new Set<number>()
+  for (const frame of frames) {
+    const { isCurrent, isValid, continues, page, isCommit, mayBeOld } = frame
+    hasEnded ||= !isValid
+    if (!hasEnded && isCommit) {
+      intactBytes = frame.end
+      previous = undefined
+      pagesBeforeGap.clear()
+      continue
+    }
+    if (continues && previous?.isCommit === true) return { isDamaged: true, intactBytes }
+    if (!isCurrent) {
+      gap ??= { followsCommit: previous?.isCommit === true && !previous.mayBeOld }
+    } else if (gap === undefined) {
+      if (!mayBeOld) pagesBeforeGap.add(page)
+    } else if (gap.followsCommit || (!mayBeOld && pagesBeforeGap.has(page))) {
+      return { isDamaged: true, intactBytes }
+    }
+    previous = frame
   }
   return { isDamaged: false, intactBytes }
 }
@@ -134,16 +136,4 @@ function logOf(fd: number, header: Buffer, intactBytes: number): Log {
     }
   }
   return { isRestarted: header.readUInt32BE(12) > 0, pageBytes, pages }
-}
-
-function viewOf({ buffer, byteOffset, length }: Buffer): DataView {
-  return new DataView(buffer, byteOffset, length)
-}
-
-function checksumAt(view: DataView, at: number): Checksum {
-  return [view.getUint32(at), view.getUint32(at + 4)]
-}
-
-function isSame(one: Checksum, other: Checksum): boolean {
-  return one[0] === other[0] && one[1] === other[1]
 }

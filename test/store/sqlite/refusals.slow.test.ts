@@ -264,6 +264,10 @@ describe('an SQLite store that was killed', () => {
     rmSync(`${path}-wal`)
     const error: unknown = await open(path).catch((reason: unknown) => reason)
     assert.ok(error instanceof StoreError)
+    assert.match(
+      error.message,
+      /restore FILE.*store resume.*override discards all marks of the -wal/,
+    )
     const remedy = /run: echo complete > '(.*)'$/.exec(error.message)
     assert.equal(remedy?.[1], `${path}-wal`)
     writeFileSync(`${path}-wal`, 'complete\n')
