@@ -1,15 +1,11 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
-import { mkdir, stat } from 'node:fs/promises'
 import { connect } from 'node:net'
-import { dirname, resolve } from 'node:path'
-import { within, type Clock } from '../base/clock.ts'
-import { codeOf } from '../base/errors.ts'
+import { resolve } from 'node:path'
+import { asError, codeOf } from '../base/errors.ts'
+import { makeFolder } from '../base/folder.ts'
 import { ListenError, listen } from '../http/net/sockets.ts'
 import { shortSocketPath } from './socket-path.ts'
-
-/** A hanging disk must not block startup. */
-export const FOLDER_WITHIN_MS = 1_000
 
 /**
  * The two listeners of the admin API: the admin port, and a Unix socket that only the proxy's user can open. Only
@@ -37,29 +33,27 @@ export class AdminListeners {
   }
 
   /** Creates the socket in `folder`. Rejects with a message for the operator. */
-  async openSocket(folder: string, clock: Clock, { isAbsolute = false } = {}): Promise<void> {
-    let failure: unknown
-    const making = makeFolder(resolve(folder)).catch((error: unknown) => void (failure = error))
-    if (!(await within(clock, FOLDER_WITHIN_MS, making))) {
-      throw new ListenError(`the directory ${folder} does not respond; its disk may hang`)
-    }
-    if (failure instanceof Error)
-      throw new ListenError(`cannot create the directory ${folder} (${failure.message})`)
+  async openSocket(folder: string, { isAbsolute = false } = {}): Promise<void> {
+    await makeFolder(resolve(folder)).catch((error: unknown) => {
+      throw new ListenError(`cannot create the directory ${folder} (${asError(error).message})`)
+    })
+    // A slow disk may respond only after the stop, when the next process needs the path.
+    if (this.#isClosed) return
     const short = shortSocketPath(folder, { isAbsolute })
     // Node removes the socket by this path when the server closes.
     this.#socket.once('close', () => short.release())
     await listen(this.#socket, { path: short.path }, true)
     this.#path = short.path
+    if (this.#isClosed) await closeServer(this.#socket)
   }
 
   /** Creates the socket again if nobody listens at its path. Returns false if that has failed. */
-  async reopenSocket(folder: string, clock: Clock): Promise<boolean> {
+  async reopenSocket(folder: string): Promise<boolean> {
     if (this.#path !== undefined && !(await isVacant(this.#path))) return true
     this.#path = undefined
     await closeServer(this.#socket)
     // The working directory may have been deleted too.
-    await this.openSocket(folder, clock, { isAbsolute: true }).catch(() => undefined)
-    if (this.#isClosed) await closeServer(this.#socket)
+    await this.openSocket(folder, { isAbsolute: true }).catch(() => undefined)
     return this.#socket.listening
   }
 
@@ -67,22 +61,6 @@ export class AdminListeners {
   async close(): Promise<void> {
     this.#isClosed = true
     await Promise.all([this.port, this.#socket].map(closeServer))
-  }
-}
-
-/** Node's recursive `mkdir` never returns below a directory that allows no new entries, such as /proc. */
-async function makeFolder(folder: string): Promise<void> {
-  const isThere = () =>
-    stat(folder)
-      .then((found) => found.isDirectory())
-      .catch(() => false)
-  if (await isThere()) return
-  if (dirname(folder) !== folder) await makeFolder(dirname(folder))
-  try {
-    await mkdir(folder)
-  } catch (error) {
-    // Another process may have been faster.
-    if (!(await isThere())) throw error
   }
 }
 

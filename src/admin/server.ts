@@ -2,12 +2,13 @@ import { access, constants } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
 import { within, type Clock } from '../base/clock.ts'
 import { asError } from '../base/errors.ts'
+import { FOLDER_WITHIN_MS } from '../base/folder.ts'
 import { PAGE } from '../base/paths.ts'
 import { largestBufferBytes } from '../config/buffer.ts'
 import { withoutOrigin } from '../http/target.ts'
 import { removeStaleBackups } from './backup.ts'
 import type { AdminDependencies } from './dependencies.ts'
-import { AdminListeners, FOLDER_WITHIN_MS } from './listeners.ts'
+import { AdminListeners } from './listeners.ts'
 import { LastingFailures } from './queries/lasting.ts'
 import { Marks } from './queries/marks.ts'
 import { PAGE_HEADERS, readPage } from './page.ts'
@@ -60,7 +61,7 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
       const config = dependencies.config()
       const { data } = config
       try {
-        await listeners.openSocket(data, clock)
+        await listeners.openSocket(data)
         await removeStaleBackups(data)
       } catch (error) {
         const failsBuffers = largestBufferBytes(config) > 0 && !(await isWritable(data, clock))
@@ -77,7 +78,7 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
         )
       }
     },
-    reopenSocket: () => listeners.reopenSocket(dependencies.config().data, clock),
+    reopenSocket: () => listeners.reopenSocket(dependencies.config().data),
     close() {
       failures.close()
       return listeners.close()

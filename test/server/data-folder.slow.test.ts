@@ -88,3 +88,17 @@ test('a late directory does not hold up the start, and then gets the history and
   release()
   await assertHasFiles(proxy)
 })
+
+test('no socket is opened if the directory responds only after the stop', async (t) => {
+  const data = await newDataFolder(t)
+  const release = holdMkdir(t)
+  const stopped = await startReplica(t, { data })
+  await stopped.close()
+  release()
+  await until(() => warningsOf(stopped).length === 0, 'the directory responds')
+
+  const next = await startReplica(t, { data })
+  await assertHasFiles(next)
+  await next.close()
+  assert.equal(existsSync(path.join(data, 'admin.sock')), false)
+})
