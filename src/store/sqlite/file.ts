@@ -9,7 +9,6 @@ import {
   fstatSync,
   fsyncSync,
   linkSync,
-  mkdirSync,
   openSync,
   readFileSync,
   realpathSync,
@@ -22,6 +21,7 @@ import {
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
+import { makeFolderSync } from '../../base/folder.ts'
 import { retain } from '../../base/sqlite-objects.ts'
 import { DiskError, LockedError, StoreError } from '../store.ts'
 import { checkpoint, closeComplete, hasMarker, MARKER_SUFFIX } from './complete.ts'
@@ -157,7 +157,7 @@ function createIfMissing(path: string, create: boolean): boolean {
  */
 function createFile(path: string): boolean {
   const folder = dirname(path)
-  const topmost = makeFolder(folder)
+  const topmost = makeFolderSync(folder)
   const draft = draftOf(path)
   try {
     // SQLite would create it world-readable. The `-wal` inherits this mode.
@@ -193,23 +193,6 @@ export function removeDraft(draft: string): void {
 
 /** The files that may lie beside the main file. */
 export const AUXILIARY_SUFFIXES = ['-wal', '-shm', '-journal', MARKER_SUFFIX]
-
-/**
- * Creates a directory and its missing parents, and returns the topmost one created. Node's recursive `mkdir`
- * never returns below a directory that allows no new entries, such as /proc.
- */
-export function makeFolder(folder: string): string | undefined {
-  if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true) return undefined
-  const topmost = folder === dirname(folder) ? undefined : makeFolder(dirname(folder))
-  try {
-    mkdirSync(folder)
-  } catch (error) {
-    // Another process may have been faster.
-    const exists = statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true
-    if (!exists) throw error
-  }
-  return topmost ?? folder
-}
 
 /**
  * Gives the draft its final name. Returns false if that name exists. It uses a hard link, because a rename

@@ -155,8 +155,11 @@ describe('a store opens with every acknowledged mark', () => {
     const split = offsetOf(SPLIT_FRAME)
     assert.equal((split + 8) % BLOCK, 0)
     assert.ok(split + FRAME < transactionOf(SPLIT_FRAME).end, 'it is not a commit')
+    // The checkpoint has written the first frame.
+    const [sum = 0] = transactions[0]?.sums ?? []
+    const first: Transaction = { mark: 0, start: HEADER, end: offsetOf(1), sums: [sum, sum] }
     assertAll(
-      transactions.flatMap((last) =>
+      [first, ...transactions].flatMap((last) =>
         blocksOf(rangeOf(last), BLOCK).flatMap((block) => [
           tearLast(last, [block], 'old'),
           tearLast(last, [block], last.mark % 2 === 0 ? 'zeros' : 'noise'),

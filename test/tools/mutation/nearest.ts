@@ -160,7 +160,12 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     ...SQLITE_TESTS,
   ],
   'src/store/sqlite/complete.ts': ['store/sqlite/file', 'store/sqlite/restore', ...SQLITE_TESTS],
-  'src/store/sqlite/wal.ts': ['store/sqlite/wal.slow', 'store/sqlite/stamp.slow'],
+  'src/store/sqlite/wal.ts': [
+    'store/sqlite/wal.slow',
+    'store/sqlite/stamp.slow',
+    'store/sqlite/torn.slow',
+  ],
+  'src/store/sqlite/wal-frames.ts': ['store/sqlite/wal.slow', 'store/sqlite/torn.slow'],
   'src/store/sqlite/stamp.ts': ['store/sqlite/stamp.slow', 'system/store/sqlite/copy'],
   'src/store/legacy/sqlite/location.ts': ['store/legacy/sqlite/location.slow'],
   'src/store/sqlite/backup.ts': [
