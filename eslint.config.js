@@ -40,7 +40,8 @@ const SPREAD_LITERAL = {
 }
 
 const BARE_DATABASE = {
-  selector: ":not(CallExpression[callee.name='retain']) > NewExpression[callee.name='Database']",
+  selector:
+    ":not(CallExpression[callee.name='retain']) > NewExpression[callee.name=/^(Database|Sqlite)$/]",
   message: 'Pass it to retain(), or some versions of Node abort when they free it',
 }
 

@@ -38,7 +38,10 @@ export class AdminListeners {
       throw new ListenError(`cannot create the directory ${folder} (${asError(error).message})`)
     })
     // A slow disk may respond only after the stop, when the next process needs the path.
-    if (this.#isClosed) return
+    if (!this.#isClosed) await this.#listenIn(folder, isAbsolute)
+  }
+
+  async #listenIn(folder: string, isAbsolute: boolean): Promise<void> {
     const short = shortSocketPath(folder, { isAbsolute })
     // Node removes the socket by this path when the server closes.
     this.#socket.once('close', () => short.release())
