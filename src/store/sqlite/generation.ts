@@ -23,7 +23,7 @@ export function readGeneration(db: Database): bigint | undefined {
 /** For a damaged store, whose generation may be wrong. One that is too high would lock every owner out. */
 export function readConfirmedGeneration(db: Database): bigint | undefined {
   const generation = readGeneration(db)
-  if (typeof generation !== 'bigint') return undefined
+  if (generation === undefined) return undefined
   const firstAllowed = (readIssueFloor(db) ?? 0n) + 1n
   return firstAllowed >= joinToken(generation, 0n) ? generation : undefined
 }

@@ -286,9 +286,9 @@ function findGenerationIn(store: string): bigint | undefined {
     } finally {
       db.close()
     }
-  } catch (error) {
-    if (/^SQLITE_(NOTADB|CORRUPT|ERROR)/.test(codeOf(error) ?? '')) return undefined
-    throw error
+  } catch {
+    // Damage can cause any error, and none may prevent the restore. That reports a loss in any case.
+    return undefined
   } finally {
     removeDraft(alias)
   }

@@ -163,6 +163,15 @@ describe('the lowest generation survives', () => {
     assert.equal((await restoreNow(older, path)).problem, 'damaged')
   })
 
+  survives('the restore of an older backup over a file that is cut short', async (path, older) => {
+    const scopes = Array.from({ length: 200 }, (_, i) => `/jobs/${i}`.padEnd(100, '0'))
+    await using(path, (file) =>
+      file.commit({ raises: scopes.map((one) => raise(one, token('2.1'))) }),
+    )
+    fs.truncateSync(path, fs.statSync(path).size - 4096)
+    assert.equal((await restoreNow(older, path)).problem, 'damaged')
+  })
+
   survives('a reset', (path) =>
     using(path, async (file, store) => {
       await file.raise('/known', token('2.999'), EXTERNAL)
