@@ -277,7 +277,7 @@ function describeNeeds(generation: bigint, { token: { max } }: Config): string {
   const workers = `the workers and token.max need generation ${generation}. Workers with external tokens must send ${generation}.42 instead of 42, for the locks that they take from now on`
   return max === undefined || max > joinToken(generation, 0n)
     ? `${workers}. If token.max is set, it must allow such tokens`
-    : `${workers}. token.max is ${formatToken(max)}, and refuses all of them: raise it to '${generation}.${splitToken(max).number}'`
+    : `${workers}. token.max is ${formatToken(max)}, and refuses all of them: raise it, such as to '${generation}.1000000000'`
 }
 
 /** `lowest` is the store's generation, which an earlier resume may have set above the `requested` one. */

@@ -18,7 +18,10 @@ test('after a loss, old tokens pass in no scope, but a running proxy has to stop
   await first.kill()
 
   const [needs = '', ...rest] = (await site.succeed(RESUME)).split('\n')
-  assert.match(needs, /the workers and token\.max need generation 1\..* raise it to '1\.1000'$/)
+  assert.match(
+    needs,
+    /the workers and token\.max need generation 1\..* token\.max is 1000, and refuses/,
+  )
   assert.match(rest.join(), /a new one was created.*waits 100ms.*below 1 are refused/)
   const second = await site.start()
   assert.deepEqual(await resultsOf(second, '1.43', 17), ['accepted'])
