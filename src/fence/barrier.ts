@@ -72,6 +72,12 @@ export interface ScopeData {
   readonly settling: readonly Settling[]
 }
 
+/** See `limitWaits`. */
+interface WaitLimit {
+  readonly until: number
+  readonly settlingElsewhereMs: (scope: string) => number
+}
+
 export class Barrier {
   readonly #scopes = new YoungMap<string, Scope>()
   readonly #settings: () => BarrierSettings
@@ -79,7 +85,7 @@ export class Barrier {
   #settlingScopes = 0
   #settlesBegun = 0
   #settledAt = -Infinity
-  #refusesWaits = false
+  #limit: WaitLimit | undefined
   #halted = false
   #onIdle: (() => void)[] = []
 
@@ -172,7 +178,7 @@ export class Barrier {
       case 'waiting': {
         const scope = this.#scopeOf(write)
         if (write.left) return this.#refuse(write, 'left')
-        if (this.#refusesWaits) return this.#refuse(write, 'unavailable')
+        if (this.#waitsTooLong(write.scope, scope)) return this.#refuse(write, 'unavailable')
         return new Promise<WaitResult>((resolve) => {
           place.resolve = resolve
           place.cancel = this.#clock.after(this.#settings().takeoverTimeoutMs, () => {
@@ -198,7 +204,7 @@ export class Barrier {
     if (part.place.at !== 'waiting') return 'unavailable'
     const scope = this.#scopeOf(part)
     if (!this.#mustWait(scope)) return 'go'
-    return this.#refusesWaits ? 'unavailable' : 'blocked'
+    return this.#waitsTooLong(part.scope, scope) ? 'unavailable' : 'blocked'
   }
 
   /** When a wait that begins now times out. */
@@ -245,12 +251,14 @@ export class Barrier {
   }
 
   /**
-   * The proxy is stopping. From now on, writes that have to wait are refused, so that their clients try
-   * again elsewhere or after the restart. Their turn could come just before the stop aborts them.
+   * The proxy is stopping. From now on, a waiting write is refused as soon as it is known that its turn will not come
+   * by `until`. Call this again as time passes. `settlingElsewhereMs` is how long the writes of other sessions are
+   * known to settle in a scope.
    */
-  refuseWaits(): void {
-    this.#refusesWaits = true
-    for (const [name, scope] of this.#scopes) this.#advance(name, scope)
+  limitWaits(until: number, settlingElsewhereMs: (scope: string) => number): void {
+    this.#limit = { until, settlingElsewhereMs }
+    for (const [name, scope] of this.#scopes)
+      if (scope.waiting.length > 0) this.#advance(name, scope)
   }
 
   /** Cancels the timers of scopes that still settle. No write may enter after that. */
@@ -377,6 +385,13 @@ export class Barrier {
     return this.#halted || scope.elsewhere || this.#hasOlder(scope)
   }
 
+  #waitsTooLong(name: string, { settling, newest, elsewhere }: Scope): boolean {
+    if (this.#limit === undefined) return false
+    const { until, settlingElsewhereMs } = this.#limit
+    if (settling.some((older) => older.token < newest && older.until > until)) return true
+    return this.#clock.now() + (elsewhere ? settlingElsewhereMs(name) : 0) >= until
+  }
+
   #hasOlder({ older, settling, newest }: Scope): boolean {
     return older.length > 0 || settling.some(({ token }) => token < newest)
   }
@@ -403,7 +418,7 @@ export class Barrier {
         if (write.parts === undefined) this.#stopWaiting(scope, write, 'go')
         else if (write.place.at === 'waiting') write.place.changed?.()
       }
-    } else if (this.#refusesWaits) {
+    } else if (this.#waitsTooLong(name, scope)) {
       for (const write of [...scope.waiting]) this.#stopWaiting(scope, write, 'unavailable')
     }
     if (scope.onYielded.length > 0 && !this.#hasOlder(scope)) {

@@ -26,6 +26,7 @@ interface Entry {
   readonly allow?: string
   /** The response closes the connection, so that a load balancer can send the client to another replica. */
   readonly closes?: true
+  readonly contentType?: string
 }
 
 /** A refusal's response, and its events in each scope that caused it. `src/proxy/report/` applies this. */
@@ -286,6 +287,22 @@ const PROBLEMS = {
   },
 } as const satisfies Record<string, Entry>
 
+/**
+ * Says that the proxy is stopping, and that no byte of the request has left it. Gateways pass it on, and the upstream
+ * cannot set it, so a client may send any request again.
+ */
+export const STOPPING_HEADER: readonly string[] = ['Fencing-Stopping', 'true']
+
+/** The problem `stopping`, for a read that the upstream has received. */
+const READ_STOPPED: Entry = {
+  status: 503,
+  title: PROBLEMS.stopping.title,
+  detail:
+    'The request was forwarded, and the proxy could not wait any longer for the response. The upstream may have acted on it.',
+  // With the plain type, the `run` of 0.4.0 would send the request again.
+  contentType: 'application/problem+json; charset=utf-8',
+}
+
 export interface ResponseDetails {
   readonly requestId: string
   /** These two override the defaults. */
@@ -306,6 +323,8 @@ export interface ResponseDetails {
   readonly hint?: string | undefined
   /** In seconds. Overrides the default. */
   readonly retryAfter?: number | undefined
+  /** For a refused write. The result `unavailable` then gets `STOPPING_HEADER`. */
+  readonly isStopping?: boolean | undefined
 }
 
 /** Responds to a refused write. Does nothing if a response has already begun. */
@@ -315,14 +334,9 @@ export function refuse(
   result: Refusal,
   details: ResponseDetails,
 ): void {
-  write(
-    req,
-    res,
-    result,
-    REFUSALS[result],
-    details,
-    fencingHeaders(result, details.scopes ?? details.scope),
-  )
+  const headers = fencingHeaders(result, details.scopes ?? details.scope)
+  if (details.isStopping === true && result === 'unavailable') headers.push(...STOPPING_HEADER)
+  write(req, res, result, REFUSALS[result], details, headers)
 }
 
 /** Responds with a `Problem`. Does nothing if a response has already begun. */
@@ -332,7 +346,19 @@ export function fail(
   problem: Problem,
   details: ResponseDetails,
 ): void {
-  write(req, res, problem, PROBLEMS[problem], details, [])
+  write(
+    req,
+    res,
+    problem,
+    PROBLEMS[problem],
+    details,
+    problem === 'stopping' ? STOPPING_HEADER : [],
+  )
+}
+
+/** Like `fail`, for a read that a stop has aborted after it was sent. */
+export function failSentRead(req: IncomingMessage, res: ServerResponse, requestId: string): void {
+  write(req, res, 'stopping', READ_STOPPED, { requestId }, [])
 }
 
 export function titleOf(problem: Problem): string {
@@ -421,7 +447,7 @@ function document(
   const body = `{${head},"detail":${quote(detail ?? entry.detail)},${about.slice(1, -1)}${tail}}\n`
   const headers = [
     'Content-Type',
-    'application/problem+json',
+    entry.contentType ?? 'application/problem+json',
     'Cache-Control',
     'no-store',
     'X-Request-Id',

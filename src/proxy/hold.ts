@@ -30,4 +30,4 @@ const RAISED =
   'A reload has raised the settle time of this route, and the store has not recorded that yet. Nothing was forwarded. Try again.'
 
 const DISPUTED =
-  'Older replicas name the scopes of this route differently, or differ in who issues tokens. Try again when they have ended. If they belong to another API, its proxies need a schema or prefix of their own in the store.'
+  'Older replicas name the scopes of this route differently, or differ in who issues tokens, or a "store resume" was interrupted during its wait. Try again when that is over. If the replicas belong to another API, its proxies need a schema or prefix of their own in the store.'

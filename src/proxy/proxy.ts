@@ -3,16 +3,17 @@ import { WaitGroup } from '../base/wait-group.ts'
 import { preflightHeaders } from '../http/cors.ts'
 import type { Endpoint } from '../http/endpoint.ts'
 import { drop } from '../http/net/drop.ts'
+import { STOPPING_HEADER } from '../http/problems.ts'
 import { refused, type WriteEvent } from '../telemetry/write-event.ts'
 import type { Fencing, WriteDependencies } from './dependencies.ts'
 import type { Upstream } from './forward.ts'
 import { observeWrite } from './observe.ts'
 import { OpenObserved } from './open-observed.ts'
-import { endOpenReads } from './open-reads.ts'
 import { UNROUTED, type Plan } from './plan.ts'
 import type { Report } from './report.ts'
 import { isOptionsForProxy, readRequest, type Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
+import { Stop, type StopLimits } from './stop.ts'
 import { Unfenced } from './unfenced.ts'
 import { SpoolSpace } from './upstream/spool.ts'
 import { ReadAhead } from './upstream/upload.ts'
@@ -32,7 +33,7 @@ export class Proxy {
   readonly #requests = new WaitGroup()
   /** The upstream connections of earlier snapshots that are still in use. */
   readonly #retired = new Set<Upstream>()
-  #isStopping = false
+  #stop: Stop | undefined
 
   constructor(
     settings: () => ProxySettings,
@@ -88,19 +89,17 @@ export class Proxy {
     this.#retired.delete(upstream)
   }
 
-  /** Refuses every new request for the upstream, and ends those that might last forever. */
-  stop(): void {
-    this.#isStopping = true
+  /** From now on, the returned stop decides which new requests for the upstream are refused. */
+  stop(limits: StopLimits | undefined): Stop {
     this.#report.stop()
-    // Upgraded connections would not end by themselves.
-    for (const upstream of this.#upstreams) void upstream.closeTunnels()
-    void endOpenReads(this.#upstreams)
+    this.#stop = new Stop(() => this.#upstreams, limits)
+    return this.#stop
   }
 
-  /** Refuses the requests that wait for a connection to the upstream, or for their body. */
-  refuseWaits(awaited: 'connection' | 'body'): void {
+  /** Refuses the requests that wait for their body, or for a connection to the upstream. */
+  refuseUnsent(): void {
     for (const upstream of this.#upstreams)
-      for (const exchange of upstream.openExchanges()) exchange.stopWaiting(awaited)
+      for (const exchange of upstream.openExchanges()) exchange.stopIfUnsent()
   }
 
   /** Like `whenIdle`, but without the requests to the proxy's own endpoints. */
@@ -131,7 +130,9 @@ export class Proxy {
     const endpoint = this.#endpoints.find((each) => each.covers(request))
     const preflight = preflightHeaders(request.res, endpoint !== undefined)
     if (preflight !== undefined || isOptionsForProxy(request)) {
-      request.res.writeHead(204, ['X-Request-Id', request.id, ...(preflight ?? [])]).end()
+      const stopping = this.#stop === undefined ? [] : STOPPING_HEADER
+      request.res.writeHead(204, ['X-Request-Id', request.id, ...stopping, ...(preflight ?? [])])
+      request.res.end()
       this.#report.count(request.req, UNROUTED, 'answered')
       return
     }
@@ -157,15 +158,11 @@ export class Proxy {
     settings: ProxySettings,
     plan: Plan,
   ): WriteEvent | Promise<WriteEvent | 'replan' | undefined> | undefined {
-    const { req, res, id } = request
     request.rules = plan.rules
-    if (this.#isStopping) {
-      res.shouldKeepAlive = false
-      if (plan.kind !== 'forward' || plan.info !== undefined)
-        return refused(UNROUTED.route, UNROUTED, 'unavailable')
-      this.#report.reject(req, res, 'stopping', { requestId: id })
-      return undefined
-    }
+    const admitted = this.#stop?.admits(request, isWrite(plan)) ?? true
+    if (admitted instanceof Promise)
+      return admitted.then((mayGoOn) => (mayGoOn ? 'replan' : this.#refuseForStop(request, plan)))
+    if (!admitted) return this.#refuseForStop(request, plan)
     switch (plan.kind) {
       case 'refuse':
         return refused(plan.info.route, plan.info, plan.result, plan)
@@ -179,6 +176,18 @@ export class Proxy {
         return plan satisfies never
     }
   }
+
+  #refuseForStop({ req, res, id, upload }: Request, plan: Plan): WriteEvent | undefined {
+    res.shouldKeepAlive = false
+    if (isWrite(plan)) return refused(UNROUTED.route, UNROUTED, 'unavailable')
+    upload?.destroy()
+    this.#report.reject(req, res, 'stopping', { requestId: id })
+    return undefined
+  }
+}
+
+function isWrite(plan: Plan): boolean {
+  return plan.kind !== 'forward' || plan.info !== undefined
 }
 
 /** Resolves when all earlier responses on the connection are written; to false if it closes first. */

@@ -54,7 +54,7 @@ export class Report {
       this.#checkSettle(request, current === settings ? plan : current.planner.plan(request), event)
     noteWrite(deps, request, event, refusal)
     logWrite(deps, request, event, refusal)
-    respondToWrite(request, event, refusal, current.config.legacy)
+    respondToWrite(request, event, refusal, current.config.legacy, this.#isStopping)
     if (!this.#isStopping || event.result !== 'unavailable')
       recordWrite(deps.recorder, request, settings, plan, event)
   }
@@ -135,7 +135,8 @@ export class Report {
 
   /** Sends the response of `writeEnded` ahead of it. */
   respond(request: Request, event: WriteEvent): void {
-    respondToWrite(request, event, refusalOf(request, event), this.#currentSettings().config.legacy)
+    const { legacy } = this.#currentSettings().config
+    respondToWrite(request, event, refusalOf(request, event), legacy, this.#isStopping)
   }
 
   /** See `describeSender`. */

@@ -132,7 +132,7 @@ function describeStop(components: Components): string {
   if (shutdownDelayMs > 0)
     return `stopping in ${formatDuration(shutdownDelayMs)} (shutdownDelay): until then, only /readyz fails`
   return closesPortLast(components)
-    ? 'stopping: finishing the requests in progress, and renewing leases meanwhile'
+    ? 'stopping: finishing the requests in progress, and keeping the port open meanwhile'
     : 'stopping: accepting no new connections, and finishing the requests in progress'
 }
 

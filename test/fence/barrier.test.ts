@@ -268,28 +268,37 @@ test('when the session lapses, waiting writes are refused and all others aborted
   assert.deepEqual([barrier.has(SCOPE), barrier.has('/jobs/19')], [true, false])
 })
 
-test('a stopping proxy refuses every write that has to wait', async () => {
-  const { barrier, send, arrive } = start()
-  send(1, '/settling').end(1_000)
-  send(1, '/own').end(1_000)
-  const older = send(1)
-  const waits = [
-    arrive(2, { scope: '/settling' }),
-    arrive(2, { scope: '/elsewhere', elsewhere: true }),
-    arrive(2),
-  ]
-  barrier.refuseWaits()
-  waits.push(arrive(2, { scope: '/settling' }), arrive(1, { scope: '/own' }))
-  const turns = () => Promise.all(waits.map(({ turn }) => turn()))
-  assert.deepEqual(await turns(), [
-    'unavailable',
-    'unavailable',
-    'unavailable',
-    'unavailable',
-    'go',
-  ])
-  older.end()
-  assert.equal(await arrive(2).turn(), 'go')
+test('a stop refuses a waiting write as soon as its turn is known to come too late', async () => {
+  const { barrier, clock, send, arrive } = start()
+  const until = clock.now() + 1_000
+  const limit = () => barrier.limitWaits(until, (scope) => (scope === '/crashed' ? 1_001 : 0))
+  send(1, '/long').end(1_001)
+  send(1, '/short').end(900)
+  const [quick, failing] = [send(1, '/quick'), send(1, '/failing')]
+  send(1)
+  const waits = {
+    long: arrive(2, { scope: '/long' }),
+    crashed: arrive(2, { scope: '/crashed', elsewhere: true }),
+    failing: arrive(2, { scope: '/failing' }),
+    quick: arrive(2, { scope: '/quick' }),
+    short: arrive(2, { scope: '/short' }),
+    elsewhere: arrive(2, { scope: '/elsewhere', elsewhere: true }),
+    endless: arrive(2),
+  }
+  const turns = async () =>
+    (await Promise.all(Object.values(waits).map(({ turn }) => turn()))).join(' ')
+  limit()
+  assert.equal(await turns(), 'unavailable unavailable pending pending pending pending pending')
+  assert.equal(await arrive(2, { scope: '/long' }).turn(), 'unavailable')
+  assert.equal(await arrive(2, { scope: '/free' }).turn(), 'go')
+  failing.end(1_001)
+  quick.end()
+  clock.advance(899)
+  limit()
+  assert.equal(await turns(), 'unavailable unavailable unavailable go pending pending pending')
+  clock.advance(101)
+  limit()
+  assert.equal(await turns(), 'unavailable unavailable unavailable go go unavailable unavailable')
 })
 
 test('after a halt, no write gets its turn', async () => {

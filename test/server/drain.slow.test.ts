@@ -85,13 +85,13 @@ describe('a proxy that stops while another takes over', () => {
 })
 
 describe('a stop with an upload that has not been forwarded', () => {
-  /** The newer owner gets its response when the grace period of the stop is over. */
+  /** The newer owner is refused at once, because its wait would outlast the stop. */
   const setUp = async (t: TestContext) => {
     const upstream = await startUpstream(t, ({ url, res }) => {
       if (url !== '/held') res.writeHead(url === '/jobs/1' ? 504 : 200).end('done')
     })
     const proxy = await startProxy(t, upstream.url, {
-      shutdownTimeoutMs: HOUR_MS,
+      shutdownTimeoutMs: HOUR_MS / 2,
       clientTimeoutMs: HOUR_MS,
       fence: { settleMs: HOUR_MS, takeoverTimeoutMs: HOUR_MS },
     })
@@ -127,6 +127,7 @@ describe('a stop with an upload that has not been forwarded', () => {
     upstream.seen[1]?.res.end('late')
     assert.equal((await read).body, 'late')
     assert.equal((await stopped).clean, true)
-    await until(() => upload.ended || upload.reset)
+    await until(() => upload.received.includes('}'))
+    assert.match(upload.received, /^HTTP\/1.1 503.*Fencing-Stopping: true/s)
   })
 })

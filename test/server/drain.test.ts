@@ -28,6 +28,7 @@ interface Situation {
   readonly settledAt?: number
   readonly handedOverAt?: number
   readonly successorAt?: number
+  readonly slowestWriteMs?: number
 }
 
 /** `steps` gets the time at which each step was first taken. */
@@ -78,8 +79,11 @@ function standIns(clock: Clock, situation: Situation) {
     leasing: leases && leasing,
     proxy: {
       usesUpstream: true as boolean,
-      stop: () => take('refuse requests'),
-      refuseWaits: (awaited: 'connection' | 'body') => take(`refuse waits for a ${awaited}`),
+      stop(limits: object | undefined) {
+        take(limits === undefined ? 'refuse requests' : 'limit requests')
+        return { poll: (): void => undefined, slowestWriteMs: situation.slowestWriteMs ?? 0 }
+      },
+      refuseUnsent: () => take('refuse unsent requests'),
       whenUpstreamIdle: () => at(requestsEndAt),
       whenIdle: () => at(Math.max(requestsEndAt, leaseRequestsEndAt)),
     },
@@ -88,7 +92,9 @@ function standIns(clock: Clock, situation: Situation) {
         return Math.max(0, settledAt - now())
       },
       whenIdle: () => at(settledAt),
-      refuseWaits: () => take('refuse waits for a write'),
+      limitWaits(until: number) {
+        if (clock.now() >= until) take('refuse waits')
+      },
     },
     replica: {
       resign: () => take('resign'),
@@ -126,24 +132,20 @@ function assertInOrder(steps: Record<string, number>, expected: Record<string, n
 
 const BUSY = { connectionsCloseAt: 300, requestsEndAt: 7_000, flushedAt: 8_000 }
 
-test('without leases, the port closes first, and waits are refused after the grace period', async (t) => {
+test('without leases, the port closes first', async (t) => {
   assertInOrder(await stepsOf(t, BUSY), {
     unready: 0,
     resign: 0,
     'close the port': 0,
     'refuse requests': 300,
-    'refuse waits for a write': 1_000,
-    'refuse waits for a connection': 1_000,
     end: 8_000,
   })
 })
 
 test('with SQLite and leases, the port closes after the last response', async (t) => {
   assertInOrder(await stepsOf(t, { ...BUSY, leases: 'sqlite', leaseRequestsEndAt: NEVER }), {
-    'refuse requests': 300,
-    'refuse grants': 300,
-    'refuse waits for a write': 1_000,
-    'refuse waits for a connection': 1_000,
+    'limit requests': 300,
+    'refuse grants': 8_000,
     unready: 8_050,
     'close the port': 8_050,
     'refuse lease requests': 8_050,
@@ -160,8 +162,6 @@ test('a leader resigns when its changes are stored, and closes the port when ano
     'close the port': 200,
     'refuse lease requests': 300,
     'refuse requests': 300,
-    'refuse waits for a write': 1_000,
-    'refuse waits for a connection': 1_000,
     'end relays': 1_000,
     end: 8_000,
   })
@@ -209,16 +209,26 @@ for (const [name, mode, reconnectMs] of [
       assert.equal((await stepsOf(t, { ...mode, settledAt: 1_000 }))['end'], 1_000)
     })
 
-    test('has a grace period of at most a quarter of shutdownTimeout, and then a short step', async (t) => {
+    test('has a grace period of at most a quarter of shutdownTimeout', async (t) => {
       const situation = { timeoutMs: 2_000, connectionsCloseAt: NEVER, requestsEndAt: NEVER }
       const steps = await stepsOf(t, { ...mode, ...situation })
-      assert.deepEqual([steps['refuse requests'], steps['refuse waits for a write']], [500, 700])
+      assert.equal(steps['refuse requests'] ?? steps['limit requests'], 500)
     })
 
-    test('refuses the bodies that are still being buffered after half of shutdownTimeout', async (t) => {
-      const steps = await stepsOf(t, { ...mode, timeoutMs: 8_000, requestsEndAt: NEVER })
-      assert.equal(steps['refuse waits for a body'], 4_000)
-    })
+    for (const [timeoutMs, slowestWriteMs, refusedAt] of [
+      [30_000, 0, 25_000],
+      [8_000, 0, 6_000],
+      [30_000, 8_000, 22_000],
+      [30_000, 60_000, 15_000],
+    ] as const) {
+      test(`refuses what is unsent after ${refusedAt} of ${timeoutMs} ms, if a write has taken ${slowestWriteMs} ms`, async (t) => {
+        const steps = await stepsOf(t, { ...mode, timeoutMs, slowestWriteMs, requestsEndAt: NEVER })
+        assert.deepEqual(
+          [steps['refuse waits'], steps['refuse unsent requests']],
+          [refusedAt, refusedAt],
+        )
+      })
+    }
   })
 }
 

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import type { Builders } from '../../src/server/builders.ts'
 import {
+  request,
   startProxy,
   startUpstream,
   temporaryFolder,
@@ -66,4 +67,10 @@ export function inheritedWaits(proxy: TestProxy): string[] {
 
 export async function resultOf({ port }: TestProxy, token: number | string, ask = {}) {
   return (await write(port, token, ask)).headers['fencing-result']
+}
+
+/** Whether a stop has begun to decide about new requests. */
+export async function isStopping(port: number): Promise<boolean> {
+  const { headers } = await request(port, { method: 'OPTIONS', path: '*' })
+  return headers['fencing-stopping'] === 'true'
 }

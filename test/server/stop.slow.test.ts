@@ -1,4 +1,4 @@
-/** After its first second, a stop forwards nothing new. With SQLite and leases, it closes the port last. */
+/** With SQLite and leases, a stop closes the port last, and serves what it has time for. */
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { codeOf } from '../../src/base/errors.ts'
@@ -15,6 +15,7 @@ import {
   type Overrides,
   type TestProxy,
 } from '../support/harness.ts'
+import { isStopping } from './restarts.ts'
 
 const HOUR_MS = 3_600_000
 const PATIENT = {
@@ -65,8 +66,12 @@ const isOpen = ({ port }: TestProxy) =>
     () => false,
   )
 
+const whenStopping = ({ port }: TestProxy) => until(() => isStopping(port))
+
 const whenRefusing = ({ port }: TestProxy) =>
   until(async () => (await write(port, '', { path: '/none' })).status === 503)
+
+const REFUSAL = /HTTP\/1.1 503.*Retry-After: 1.*Fencing-Stopping: true.*Nothing was forwarded/s
 
 /** Another holder renews steadily, for longer than the grace period of a stop. */
 async function assertRenews(proxy: TestProxy, lease: string): Promise<void> {
@@ -113,7 +118,9 @@ describe('a stop renews leases, and stays ready,', { concurrency: true }, () => 
     const { client } = await get('/poll')
     const stopped = proxy.close()
     await assertRenews(proxy, lease)
-    await until(() => client.received.startsWith('HTTP/1.1 503'))
+    await until(() => client.received.includes('}'))
+    assert.match(client.received, /^HTTP\/1.1 503.*problem:stopping.*The request was forwarded/s)
+    assert.doesNotMatch(client.received, /Fencing-Stopping|Retry-After|Nothing was forwarded/)
     assert.equal((await stopped).clean, true)
   })
 
@@ -133,35 +140,101 @@ describe('a stop renews leases, and stays ready,', { concurrency: true }, () => 
   })
 })
 
-describe('a stop that has waited for a second forwards nothing new', { concurrency: true }, () => {
-  test('while a long response keeps the port open', async (t) => {
-    const { api, proxy, get } = await start(t)
+describe('a stop that waits for a download', { concurrency: true }, () => {
+  async function stopDuringDownload(t: TestContext, overrides: Overrides = {}) {
+    const started = await start(t, overrides)
+    const { proxy, get } = started
     const token = await tokenFor(proxy)
-    const download = await get('/export')
-    download.res.writeHead(200, { 'Content-Length': 4 }).write('do')
+    const { res } = await get('/export')
+    res.writeHead(200, { 'Content-Length': 4 }).write('do')
+    t.after(() => res.end())
     const stopped = proxy.close()
-    const refused = async () => {
-      await whenRefusing(proxy)
-      const upload = await connect(t, proxy.port)
-      upload.send(head(token, `Content-Length: ${2 * HALF.length}`) + HALF)
-      await until(() => upload.received.includes('}'))
-      assert.match(upload.received, /^HTTP\/1.1 503.*Retry-After: 1.*Nothing was forwarded/s)
-      assert.equal((await request(proxy.port, { path: '/later' })).status, 503)
-      assert.match((await request(proxy.adminPort, { path: '/healthz' })).body, /is stopping/)
+    await whenStopping(proxy)
+    return { ...started, token, stopped, endDownload: () => void res.end('ne') }
+  }
+
+  test('serves reads and writes, and refuses them once it only waits for those', async (t) => {
+    const { api, proxy, get, token, stopped, endDownload } = await stopDuringDownload(t)
+    assert.equal((await write(proxy.port, token)).status, 200)
+    assert.equal((await write(proxy.port, '')).status, 400)
+    assert.match((await request(proxy.adminPort, { path: '/healthz' })).body, /is stopping/)
+    const late = await get('/late')
+    endDownload()
+    await whenRefusing(proxy)
+    const count = api.seen.length
+    for (const text of [head(token), 'GET / HTTP/1.1\r\nHost: api\r\n\r\n']) {
+      const client = await connect(t, proxy.port)
+      client.send(text)
+      await until(() => client.received.includes('}'))
+      assert.match(client.received, REFUSAL)
     }
-    await refused().finally(() => download.res.end('ne'))
-    assert.equal((await stopped).clean, true)
-    assert.equal(api.seen.length, 1)
+    late.res.end('late')
+    assert.deepEqual([(await stopped).clean, api.seen.length], [true, count])
+    await until(() => late.client.received.endsWith('late'))
   })
 
+  test('keeps serving while it waits for a download that it has let in', async (t) => {
+    const { proxy, get, token, stopped, endDownload } = await stopDuringDownload(t)
+    const late = await get('/late')
+    late.res.writeHead(200, { 'Content-Length': 4 }).write('la')
+    endDownload()
+    await until(() => late.client.received.endsWith('la'))
+    const since = performance.now()
+    await until(
+      async () =>
+        (await write(proxy.port, token)).status === 200 && performance.now() > since + 1_000,
+    ).finally(() => late.res.end('te'))
+    assert.equal((await stopped).clean, true)
+  })
+
+  for (const [name, framing, begin, end] of [
+    ['with a length', `Content-Length: ${2 * HALF.length}`, HALF, HALF],
+    ['in chunks', 'Transfer-Encoding: chunked', '1\r\na\r\n', '0\r\n\r\n'],
+  ] as const) {
+    test(`forwards a new upload ${name} only when all of it has arrived`, async (t) => {
+      const { api, proxy, token, stopped, endDownload } = await stopDuringDownload(t)
+      const [whole, stalled] = [await connect(t, proxy.port), await connect(t, proxy.port)]
+      for (const client of [whole, stalled]) {
+        client.send(head(token, framing, 'Expect: 100-continue'))
+        await until(() => client.received.startsWith('HTTP/1.1 100'))
+        client.send(begin)
+      }
+      whole.send(end)
+      await until(() => whole.received.endsWith('done')).finally(endDownload)
+      await until(() => stalled.received.includes('}'))
+      assert.match(stalled.received, REFUSAL)
+      assert.deepEqual([(await stopped).clean, api.seen.length], [true, 2])
+    })
+  }
+
+  test('streams a longer upload only if its length and speed show that it ends in time', async (t) => {
+    const { api, proxy, token, stopped, endDownload } = await stopDuringDownload(t)
+    const body = 'a'.repeat(3_000_000)
+    assert.equal((await write(proxy.port, token, { body })).status, 200)
+    for (const text of [
+      head(token, 'Content-Length: 1000000000000') + body,
+      `${head(token, 'Transfer-Encoding: chunked')}${body.length.toString(16)}\r\n${body}`,
+    ]) {
+      const client = await connect(t, proxy.port)
+      client.send(text)
+      await until(() => client.received.includes('}'))
+      assert.match(client.received, REFUSAL)
+    }
+    endDownload()
+    assert.deepEqual([(await stopped).clean, api.seen.length], [true, 2])
+  })
+})
+
+describe('a stop finishes a write that waits', { concurrency: true }, () => {
   for (const [what, path, maxConnections] of [
     ['an older write', '/jobs/17/state', 2],
     ['a connection', '/jobs/18/state', 1],
   ] as const) {
-    test(`not even a write that has waited for ${what}`, async (t) => {
-      const api = await startUpstream(t, () => undefined)
+    async function stopWhileWaiting(t: TestContext, shutdownTimeoutMs: number) {
+      const api = await startUpstream(t, ({ url, res }) => url.endsWith('/slow') || res.end('done'))
       const proxy = await startProxy(t, api.url, {
         ...PATIENT,
+        shutdownTimeoutMs,
         upstream: { ...PATIENT.upstream, maxConnections },
         fence: { takeoverTimeoutMs: HOUR_MS },
       })
@@ -173,9 +246,27 @@ describe('a stop that has waited for a second forwards nothing new', { concurren
       newer.send(head(42, 'Content-Length: 0').replace('/jobs/17/state', path))
       await until(async () => (await open()) === 2)
       const stopped = proxy.close()
-      await until(() => newer.received !== '').finally(() => api.seen[0]?.res.end())
-      assert.match(newer.received, /^HTTP\/1.1 503.*Fencing-Result: unavailable/s)
-      assert.deepEqual([(await older).status, (await stopped).clean], [200, true])
+      const finish = async () => {
+        const count = api.seen.length
+        api.seen[0]?.res.end()
+        assert.deepEqual([count, (await older).status, (await stopped).clean], [1, 200, true])
+      }
+      return { api, newer, finish }
+    }
+
+    test(`for ${what}`, async (t) => {
+      const { newer, finish } = await stopWhileWaiting(t, HOUR_MS)
+      const afterGrace = performance.now() + 1_500
+      await until(() => newer.received !== '' || performance.now() > afterGrace)
+      await finish()
+      await until(() => newer.received.includes('\r\n\r\n'))
+      assert.match(newer.received, /^HTTP\/1.1 200/)
+    })
+
+    test(`for ${what}, unless too little time is left`, async (t) => {
+      const { api, newer, finish } = await stopWhileWaiting(t, 8_000)
+      await until(() => newer.received.includes('}')).finally(finish)
+      assert.match(newer.received, REFUSAL)
       assert.equal(api.seen.length, 1)
     })
   }
@@ -188,7 +279,7 @@ test('a worker whose slow writes follow each other cannot prolong a stop', async
   const first = slow()
   await until(() => api.seen.length === 1)
   const stopped = proxy.close()
-  await whenRefusing(proxy).finally(() => api.seen[0]?.res.end())
+  await whenStopping(proxy).finally(() => api.seen[0]?.res.end())
   assert.equal((await first).headers.connection, 'close')
   // It must learn that nothing was forwarded, which a reset would not tell.
   const next = await slow().then(
@@ -199,24 +290,24 @@ test('a worker whose slow writes follow each other cannot prolong a stop', async
   assert.equal((await stopped).clean, true)
 })
 
-test('a stop refuses a body that is still being buffered after half of its time', async (t) => {
+test('a stop refuses a body that is still being buffered when too little time is left', async (t) => {
   const { api, proxy } = await start(t, { shutdownTimeoutMs: 4_000, fence: { bufferBytes: 1e6 } })
   const { client } = await beginUpload(t, proxy, await tokenFor(proxy))
   assert.equal((await proxy.close()).clean, true)
   await until(() => client.received !== '' || client.closed)
-  assert.match(client.received, /^HTTP\/1.1 503.*Nothing was forwarded/s)
+  assert.match(client.received, REFUSAL)
   assert.equal(api.seen.length, 0)
 })
 
-test('a stop grants no lease, and still releases one', async (t) => {
+test('a stop that waits still releases and grants leases', async (t) => {
   const { proxy } = await start(t)
   const lease = await otherLease(proxy)
   const upload = await beginUpload(t, proxy, await tokenFor(proxy))
   const stopped = proxy.close()
   const ask = async () => {
-    await whenRefusing(proxy)
+    await whenStopping(proxy)
     assert.equal((await release(proxy.port, lease)).status, 204)
-    assert.equal((await acquire(proxy.port, { scope: '/jobs/1' })).status, 503)
+    assert.equal((await acquire(proxy.port, { scope: '/jobs/1' })).status, 201)
   }
   await ask().finally(upload.finish)
   assert.equal((await stopped).clean, true)
@@ -247,7 +338,7 @@ test('during shutdownDelay only /readyz changes, and shutdownTimeout begins afte
   client.send(head(token, 'Content-Length: 0'))
   await until(() => client.received.endsWith('done'))
   assert.match(client.received, /Connection: keep-alive/i)
-  await whenRefusing(proxy)
+  await whenStopping(proxy)
   assert.equal(await readiness(proxy).finally(() => api.seen[0]?.res.end()), 503)
   assert.deepEqual([(await slow).status, (await stopped).clean], [200, true])
   assert.equal(proxy.events('stopping').length, 1)

@@ -1,7 +1,7 @@
 /** Responds to a request, unless the upstream has. */
 import { LEGACY_HINTS, type Legacy } from '../../base/legacy.ts'
 import type { Outcome } from '../../base/outcome.ts'
-import { REFUSALS, fail, refuse } from '../../http/problems.ts'
+import { REFUSALS, fail, failSentRead, refuse } from '../../http/problems.ts'
 import type { WriteEvent } from '../../telemetry/write-event.ts'
 import type { Request } from '../request.ts'
 import type { RefusalReport } from './refusal.ts'
@@ -12,6 +12,7 @@ export function respondToWrite(
   event: WriteEvent,
   refusal: RefusalReport | undefined,
   legacy: readonly Legacy[],
+  isStopping: boolean,
 ): void {
   const { req, res, id, rules, upload } = request
   if (refusal === undefined) {
@@ -39,12 +40,14 @@ export function respondToWrite(
     status: status ?? (isConflict ? rules?.staleStatus : undefined),
     highest: showsMark ? (highest ?? (isConflict ? overtakenBy : undefined)) : undefined,
     hint: isConflict && !showsMark ? LEGACY_HINTS['marks-in-errors'] : hint,
+    isStopping,
   })
 }
 
 export function respondToRead({ req, res, id }: Request, outcome: Outcome): void {
   if (outcome.kind === 'responded') return
   if (outcome.why === 'left') req.socket.destroy()
+  else if (outcome.why === 'stopping' && outcome.kind === 'unknown') failSentRead(req, res, id)
   else {
     const detail = outcome.why === 'busy' ? outcome.detail : undefined
     fail(req, res, READ_PROBLEMS[outcome.why], { requestId: id, detail })

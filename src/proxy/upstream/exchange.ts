@@ -94,9 +94,11 @@ export interface OpenRead {
 }
 
 /** An exchange, as a stop sees it. */
-export interface OpenExchange {
-  /** Aborts the exchange if it has sent nothing, because it waits for that. */
-  stopWaiting(awaited: 'connection' | 'body'): void
+export interface OpenExchange extends Pick<Exchange, 'silentSince'> {
+  readonly req: IncomingMessage
+  readonly isOver: boolean
+  /** Aborts the exchange if it still waits for its body or a connection. */
+  stopIfUnsent(): void
   /** Undefined if a stop has to wait for it. */
   asOpenRead(): OpenRead | undefined
 }

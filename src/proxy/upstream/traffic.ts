@@ -11,7 +11,7 @@ interface Treatment {
    * with a reset, so that the kernel sends no more of it.
    */
   readonly outlivesClient: boolean
-  /** From when on a stop may end it before `shutdownTimeout`, if it seems to be endless. See `open-reads.ts`. */
+  /** From when on a stop may end it before `shutdownTimeout`, if it seems to be endless. See `open-requests.ts`. */
   readonly stopMayEnd: 'never' | 'once it responds' | 'always'
 }
 

@@ -14,7 +14,7 @@ const COLLECTED_BYTES = 16 * 1024
 const JOINED_BYTES = 64 * 1024
 
 /** The read-ahead limits for waiting requests: for each body, and in total. */
-const AHEAD_BYTES = 1024 * 1024
+export const AHEAD_BYTES = 1024 * 1024
 const ALL_AHEAD_BYTES = 32 * AHEAD_BYTES
 
 /** A body up to this size is read ahead even past the total, so that its client's disconnect is noticed. */

@@ -182,6 +182,10 @@ export class Deployment {
   }
 
   #respond(req: IncomingMessage, res: ServerResponse): void {
+    if (req.url === '/feed') {
+      this.#feed(res)
+      return
+    }
     const {
       afterMs = 0,
       does,
@@ -202,6 +206,13 @@ export class Deployment {
         res.writeHead(status).end()
       })
     })
+  }
+
+  /** A response of unknown length that never ends. */
+  #feed(res: ServerResponse): void {
+    if (res.destroyed) return
+    res.write('a'.repeat(2_000))
+    this.machine.after(500, () => this.#feed(res))
   }
 
   #upgrade(req: IncomingMessage, socket: Duplex): void {

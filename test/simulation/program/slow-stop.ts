@@ -13,7 +13,7 @@ const LEAST_TIMEOUT_MS = 10_000
 
 /**
  * Call it when the faults are over. One upload begins before the signal, and one after it. The stop must not cut either
- * short, and the holder of another scope must keep its lease meanwhile.
+ * short, and the holder of another scope must keep its lease and get its writes through meanwhile.
  */
 export async function checkSlowStop(simulation: Simulation): Promise<void> {
   const { machine, cluster, trace } = simulation
@@ -21,25 +21,26 @@ export async function checkSlowStop(simulation: Simulation): Promise<void> {
   const [slot] = cluster.slots
   const uploader = await acquireSurely(simulation, '/jobs/1', '15s')
   const holder = await acquireSurely(simulation, '/jobs/2', '2s')
-  let busyUntil = 0
   const upload = async (allowed: readonly string[]) => {
     const endsAt = machine.now + 2 * PAUSE_MS
     const headers = { 'Transfer-Encoding': 'chunked', [ENDS_AT]: endsAt }
     const script = (connection: Connection) => sendSlowly(simulation, connection)
-    const before = busyUntil
-    busyUntil = endsAt
     const request = { ...put(uploader), body: '', headers, script }
     const { name, result = '' } = await sendWrite(simulation, request)
-    if (result === 'unavailable') busyUntil = before
     trace.check(6, allowed.includes(result), `the stop cut ${name} short`, name)
   }
+  const busyUntil = machine.now + 2 * PAUSE_MS
   const earlier = upload(['accepted'])
   await machine.sleep(200)
   const stopped = cluster.stop(slot)
   const later = simulation.sleepUpTo(2_000).then(() => upload(['accepted', 'unavailable']))
   while (machine.now < busyUntil - 200) {
     const { validUntil } = holder
-    await renew(simulation, holder)
+    const [{ name, result }] = await Promise.all([
+      sendWrite(simulation, put(holder)),
+      renew(simulation, holder),
+    ])
+    trace.check(6, result === 'accepted', `a stop that had to wait refused ${name}`, name)
     trace.check(6, holder.validUntil > validUntil, 'a holder could not renew during a stop')
     await machine.sleep(150)
   }

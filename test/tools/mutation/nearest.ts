@@ -221,6 +221,9 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/server/serve.ts': ['server/stop', 'server/reload'],
   'src/server/lifecycle.ts': ['server/start', 'server/stop', 'server/reload', 'server/serve.slow'],
   'src/server/drain.ts': ['server/drain'],
+  'src/server/stop-time.ts': ['server/drain', 'server/stop.slow'],
+  'src/proxy/stop.ts': ['server/stop.slow'],
+  'src/proxy/open-requests.ts': ['proxy/open-reads', 'server/stop.slow'],
 
   // Never list the files that choose which processes get a signal: child.ts, proc.ts, processes.ts and the watchdog's.
   // Their mutants could end any process of the user.

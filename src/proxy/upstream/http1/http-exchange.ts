@@ -80,6 +80,10 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     return this.#phase === 'over'
   }
 
+  get req(): Outgoing['req'] {
+    return this.#outgoing.req
+  }
+
   get connection(): Connection | undefined {
     return this.#connection
   }
@@ -256,8 +260,8 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     this.abortFor('unavailable')
   }
 
-  stopWaiting(awaited: 'connection' | 'body'): void {
-    if (this.#phase === (awaited === 'body' ? 'collecting' : 'borrowing')) this.abortFor('stopping')
+  stopIfUnsent(): void {
+    if (this.#phase === 'collecting' || this.#phase === 'borrowing') this.abortFor('stopping')
   }
 
   /** Undefined if a stop has to wait for it. A POST that counts as a read may be a write, until it has a response. */
@@ -366,10 +370,13 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     const { sent, lastSentAt } = this.#request
     switch (this.#phase) {
       case 'collecting':
-      case 'borrowing':
-        this.#finish({ sent, lastSentAt, endedBy, cause, detail })
+      case 'borrowing': {
+        // A read that waits to be repeated has left once, so a stop must not call it unsent.
+        const hasLeft = this.needsNew && endedBy === 'stopping'
+        this.#finish({ sent: hasLeft ? 'all' : sent, lastSentAt, endedBy, cause, detail })
         this.#pool?.cancel(this)
         break
+      }
       case 'connected': {
         const hasWaited = endedBy === 'timeout' || endedBy === 'unavailable'
         const upstreamMs = hasWaited ? this.#upstreamMs : undefined

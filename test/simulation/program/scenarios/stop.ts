@@ -1,4 +1,4 @@
-/** With SQLite and leases, work that begins during a stop costs no lease, and is not cut off. */
+/** A stop finishes what it has admitted. With SQLite and leases, it also serves, costs no lease, and cuts no write off. */
 import assert from 'node:assert/strict'
 import type { Deployment } from '../deployment.ts'
 import { json } from '../ownership.ts'
@@ -28,12 +28,74 @@ function writesDuringStop(shutdownTimeout: number): Scenario {
   }
 }
 
+function settleDuringStop(settle: number, status: number): Scenario {
+  return {
+    setup: { settle },
+    async play(it) {
+      await it.write((await it.own()).token, { status: 202 })
+      await assertNewerGets(it, status)
+    },
+  }
+}
+
+/** The proxy stops while a newer owner's write waits. Only a write that it then forwards may prolong the stop. */
+async function assertNewerGets(it: Deployment, status: number): Promise<void> {
+  const newer = it.write((await it.own()).token)
+  await it.machine.sleep(100)
+  const began = it.machine.now
+  assert.equal(await it.cluster.stop(it.leader), true)
+  assert.deepEqual([(await newer).status, it.machine.now - began > 5_000], [status, status === 200])
+}
+
 async function assertRenews(it: Deployment, lease: string): Promise<void> {
   const { status } = await it.send(json(`POST /_fencing/leases/${lease}/renew`, {}))
   assert.equal(status, 200)
 }
 
 export const STOP: Scenarios = {
+  'a stop serves for 25 of its 30 seconds while one reader is slow': {
+    setup: { hasLeases: true },
+    async play(it) {
+      const { token } = await it.own()
+      void it.send({ line: 'GET /feed' })
+      await it.machine.sleep(100)
+      const stopped = it.cluster.stop(it.leader)
+      const statuses: number[] = []
+      await it.machine.sleep(500)
+      for (let step = 0; step < 9; step++) {
+        const [{ status }] = await Promise.all([it.write(token), it.machine.sleep(3_200)])
+        statuses.push(status)
+      }
+      assert.match(statuses.join(' '), /^(200 ){8}503$/)
+      await it.own(it.leader, '/jobs/2')
+      assert.equal(await stopped, true)
+    },
+  },
+
+  'a stop forwards the queued writes that it has time for, and cuts none off': {
+    setup: { maxConnections: 1 },
+    async play(it) {
+      const { token } = await it.own()
+      const writes = Array.from({ length: 5 }, () => it.write(token, { afterMs: 8_000 }))
+      await it.machine.sleep(100)
+      assert.equal(await it.cluster.stop(it.leader), true)
+      const statuses = (await Promise.all(writes)).map(({ status }) => status)
+      assert.deepEqual(statuses.sort(), [200, 200, 200, 503, 503])
+    },
+  },
+
+  'a stop lets a newer owner wait for a short settle time': settleDuringStop(10, 200),
+  'a stop refuses at once a newer owner that would wait for too long': settleDuringStop(26, 503),
+  'a stop refuses at once a newer owner that waits after a crash': {
+    setup: {},
+    async play(it) {
+      void it.write((await it.own()).token, { does: 'hang' })
+      await it.machine.sleep(100)
+      it.cluster.kill(it.leader)
+      await it.cluster.start(it.leader)
+      await assertNewerGets(it, 503)
+    },
+  },
   'a stop renews leases, and refuses the writes that it would cut off': writesDuringStop(30),
   'a stop with a short timeout admits writes for a shorter time': writesDuringStop(1),
 }

@@ -1,0 +1,64 @@
+import { within, type Clock } from '../base/clock.ts'
+import type { StopLimits } from '../proxy/stop.ts'
+
+/**
+ * The time for the next leader, idle connections, relayed requests and settle times. A busy client uses each of its
+ * connections within it, and so receives `Connection: close` on each. It is at most a quarter of `shutdownTimeout`.
+ */
+const GRACE_MS = 1_000
+
+/** A step gets this long even if earlier ones have used the grace period, so that requests in transit are served. */
+export const LEAST_STEP_MS = 200
+
+/** Each request that a stop forwards has at least this long, or a quarter of `shutdownTimeout` if that is less. */
+const LEAST_REQUEST_MS = 5_000
+
+/** The limits of a stop that begins now. */
+export class StopTime implements StopLimits {
+  readonly graceEnd: number
+  readonly #deadline: number
+  readonly #halfMs: number
+  readonly #leastRequestMs: number
+  readonly #clock: Clock
+
+  constructor(clock: Clock, shutdownTimeoutMs: number) {
+    this.graceEnd = clock.now() + Math.min(GRACE_MS, shutdownTimeoutMs / 4)
+    this.#deadline = clock.now() + shutdownTimeoutMs
+    this.#halfMs = shutdownTimeoutMs / 2
+    this.#leastRequestMs = Math.min(LEAST_REQUEST_MS, shutdownTimeoutMs / 4)
+    this.#clock = clock
+  }
+
+  /** The time for a step that shares the grace period. */
+  get stepMs(): number {
+    return Math.max(this.graceEnd - this.#clock.now(), LEAST_STEP_MS)
+  }
+
+  get isOver(): boolean {
+    return this.#leftMs <= 0
+  }
+
+  /** The margin is wide, because `expectedMs` comes from requests that may not have ended yet. */
+  allowsRequest(expectedMs: number): boolean {
+    return this.#leftMs >= Math.max(this.#leastRequestMs, 2 * expectedMs)
+  }
+
+  /** Its client or the upstream may slow down, so it also needs half of `shutdownTimeout`. */
+  allowsUpload(expectedMs: number): boolean {
+    return this.#leftMs >= this.#halfMs && this.allowsRequest(expectedMs)
+  }
+
+  /** The last moment for sending a request that was admitted. It may always wait for half of `shutdownTimeout`. */
+  lastSendAt(expectedMs: number): number {
+    return this.#deadline - Math.min(Math.max(this.#leastRequestMs, expectedMs), this.#halfMs)
+  }
+
+  /** Whether `done` resolves within `ms`, and within `shutdownTimeout`. */
+  wait(done: Promise<void>, ms = Infinity): Promise<boolean> {
+    return within(this.#clock, Math.min(ms, this.#leftMs), done)
+  }
+
+  get #leftMs(): number {
+    return this.#deadline - this.#clock.now()
+  }
+}
