@@ -36,7 +36,7 @@ function send(
 }
 
 const TOKEN = ['--token', '7']
-const STOPPING = { Connection: 'close', 'Fencing-Result': 'unavailable' }
+const STOPPING = { Connection: 'close', 'Fencing-Stopping': 'true' }
 
 describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
   test('keeps header bytes, after a length and before a late body', async (t) => {
@@ -61,7 +61,8 @@ describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
     const lengths: number[] = []
     let attempts = 0
     const respond = async (req: http.IncomingMessage, res: http.ServerResponse) => {
-      if (attempts++ === 0) {
+      if (req.method === 'OPTIONS') res.end()
+      else if (attempts++ === 0) {
         // As on a slow network, the buffers are full when the refusal arrives.
         await sleep(500)
         res.writeHead(503, STOPPING).flushHeaders()

@@ -28,7 +28,9 @@ const PUT = {
   body: 'body',
   headers: { 'Transfer-Encoding': 'chunked' },
 }
-const STOPPING = { Connection: 'close', 'Fencing-Result': 'unavailable' }
+const STOPPING = { 'Fencing-Stopping': 'true' }
+/** How 0.4.0 refuses a write. */
+const OLD_STOPPING = { Connection: 'close', 'Fencing-Result': 'unavailable' }
 const PROBLEM = { Connection: 'close', 'Content-Type': 'application/problem+json' }
 
 /** The forwarder of a run with the token 41. `lease` stands for its lease. */
@@ -50,11 +52,26 @@ async function startForwarder(t: TestContext, url: string) {
   return { forwarder, lease, port: await listenOn(server) }
 }
 
-/** Stands for the proxy. The second request gets a 200. */
-function startResponding(t: TestContext, first: (seen: Seen) => void) {
-  return startUpstream(t, (seen, { seen: all }) =>
-    all.length === 1 ? first(seen) : seen.res.end(),
-  )
+type ProbeResponse = readonly [status: number, headers?: http.OutgoingHttpHeaders]
+
+/**
+ * Stands for the proxy. After `count` requests, the others get a 200. Probes are not in `seen`, and get the responses in
+ * `probes`, and then a 204.
+ */
+function startResponding(
+  t: TestContext,
+  first: (seen: Seen) => void,
+  count = 1,
+  probes: ProbeResponse[] = [],
+) {
+  return startUpstream(t, (seen, { seen: all }) => {
+    if (seen.method === 'OPTIONS' && seen.headers['max-forwards'] === '0') {
+      all.splice(all.indexOf(seen), 1)
+      const [status, headers] = probes.shift() ?? [204]
+      seen.res.writeHead(status, headers).end()
+    } else if (all.length <= count) first(seen)
+    else seen.res.end()
+  })
 }
 
 const refuseAsStopping = ({ res }: Seen) => res.writeHead(503, STOPPING).end()
@@ -175,9 +192,7 @@ describe('a write whose client has left', { concurrency: true }, () => {
   })
 
   test('is not sent again after a stop', async (t) => {
-    const proxy = await startUpstream(t, (seen, { seen: { length } }) =>
-      length <= 2 ? refuseAsStopping(seen) : seen.res.end(),
-    )
+    const proxy = await startResponding(t, refuseAsStopping, 2)
     const { forwarder, port } = await startForwarder(t, proxy.url)
     const client = await connect(t, port)
     client.send(head(41, 'Content-Length: 0'))
@@ -185,16 +200,17 @@ describe('a write whose client has left', { concurrency: true }, () => {
     client.socket.resetAndDestroy()
     // This request is sent again after the first would be.
     assert.equal((await request(port, PUT)).status, 200)
-    assert.deepEqual([proxy.seen.length, proxy.connections], [3, 3])
+    assert.equal(proxy.seen.length, 3)
   })
 })
 
 describe('a request is sent again', { concurrency: true }, () => {
-  for (const [method, headers] of [
-    ['PUT', STOPPING],
-    ['GET', PROBLEM],
+  for (const [name, method, headers] of [
+    ['a write', 'PUT', STOPPING],
+    ['a read', 'GET', STOPPING],
+    ['a write, at a proxy of 0.4.0', 'PUT', OLD_STOPPING],
   ] as const) {
-    test(`if a stop has refused it: ${method}`, async (t) => {
+    test(`if a stop has refused it: ${name}`, async (t) => {
       const proxy = await startResponding(t, ({ res }) => res.writeHead(503, headers).end())
       const { forwarder, port } = await startForwarder(t, proxy.url)
       const body = method === 'PUT' ? 'a'.repeat(MAX_KEPT_BYTES) : ''
@@ -205,14 +221,43 @@ describe('a request is sent again', { concurrency: true }, () => {
       assert.equal(forwarder.outage, undefined)
     })
   }
+
+  test('only when the stop is over, and a gateway reaches the next proxy', async (t) => {
+    const probes: ProbeResponse[] = [[204, STOPPING], [502], [204]]
+    const proxy = await startResponding(t, refuseAsStopping, 1, probes)
+    const { port } = await startForwarder(t, proxy.url)
+    assert.equal((await request(port, PUT)).status, 200)
+    assert.deepEqual([probes.length, proxy.seen.length], [0, 2])
+  })
+
+  test('also behind a gateway that closes every connection', async (t) => {
+    const probes: ProbeResponse[] = [[204, { Connection: 'close' }], [204]]
+    const proxy = await startResponding(t, refuseAsStopping, 1, probes)
+    const { port } = await startForwarder(t, proxy.url)
+    assert.equal((await request(port, PUT)).status, 200)
+    assert.equal(probes.length, 1)
+  })
+})
+
+test('a body that is too long to keep is not read while the proxy is stopping', async (t) => {
+  const probes: ProbeResponse[] = [[204, STOPPING], [204, STOPPING], [204]]
+  const proxy = await startResponding(t, refuseAsStopping, 0, probes)
+  const { port } = await startForwarder(t, proxy.url)
+  const body = Buffer.alloc(MAX_KEPT_BYTES + 1)
+  assert.equal((await request(port, { method: 'PUT', path: SCOPE, body })).status, 200)
+  assert.deepEqual([probes.length, ...proxy.seen.map((seen) => seen.body.length)], [0, body.length])
+})
+
+test('a read is not sent again after a response that 0.4.0 also gives if it has cut the read off', async (t) => {
+  const proxy = await startResponding(t, ({ res }) => res.writeHead(503, PROBLEM).end())
+  assert.equal((await request((await startForwarder(t, proxy.url)).port, {})).status, 503)
 })
 
 describe('a write is not sent again', { concurrency: true }, () => {
   const RESPONSES: Record<string, [status: number, headers: http.OutgoingHttpHeaders]> = {
-    'another status': [502, STOPPING],
-    'a 503 that keeps the connection open': [503, { 'Fencing-Result': 'unavailable' }],
-    'a 503 with a scope': [503, { ...STOPPING, 'Fencing-Scope': SCOPE }],
-    'a 503 with another result': [503, { ...STOPPING, ...PROBLEM, 'Fencing-Result': 'unmatched' }],
+    'another status': [502, OLD_STOPPING],
+    'a 503 with a scope': [503, { ...OLD_STOPPING, 'Fencing-Scope': SCOPE }],
+    'a 503 with another result': [503, { ...PROBLEM, 'Fencing-Result': 'unmatched' }],
     'a 503 without a result': [503, PROBLEM],
   }
   for (const [name, [status, headers]] of Object.entries(RESPONSES)) {
@@ -251,9 +296,7 @@ describe('a write is not sent again', { concurrency: true }, () => {
 })
 
 test('a write that stops have refused for too long gets the refusal', async (t) => {
-  const proxy = await startUpstream(t, (seen, { seen: { length } }) =>
-    length <= 2 ? refuseAsStopping(seen) : seen.res.end(),
-  )
+  const proxy = await startResponding(t, refuseAsStopping, 2)
   const { forwarder, port } = await startForwarder(t, proxy.url)
   const response = request(port, PUT)
   await whenWaiting(forwarder)

@@ -5,43 +5,44 @@ import net from 'node:net'
 import { test } from 'node:test'
 import { MAX_KEPT_BYTES, Resend, RESEND_WITHIN_MS } from '../../../src/cli/commands/run/resend.ts'
 
-const STOPPING = { connection: 'close', 'fencing-result': 'unavailable' }
-const PROBLEM = { connection: 'close', 'content-type': 'application/problem+json' }
+const STOPPING = { 'fencing-stopping': 'true' }
 
 const message = (fields: Partial<http.IncomingMessage>) =>
   Object.assign(new http.IncomingMessage(new net.Socket()), fields)
 
 const REFUSAL = message({ statusCode: 503, headers: STOPPING })
 
-function resendOf(method: string, ...chunks: Buffer[]): Resend {
-  const req = message({ method })
+function resendOf(...chunks: Buffer[]): Resend {
+  const req = message({})
   const resend = new Resend(req)
   for (const chunk of chunks) req.emit('data', chunk)
   return resend
 }
 
-test('only the refusal of a proxy that is stopping makes a request go again', () => {
-  const METHODS = ['GET', 'HEAD', 'PUT', 'POST', 'PATCH', 'DELETE']
-  const cases: [status: number, headers: http.IncomingHttpHeaders, sentAgain: string[]][] = [
-    [503, STOPPING, METHODS],
-    [503, PROBLEM, ['GET', 'HEAD']],
-    [502, STOPPING, []],
-    [503, { connection: 'close' }, []],
-    [503, { ...STOPPING, connection: 'keep-alive' }, []],
-    [503, { ...STOPPING, 'fencing-scope': '/jobs/17' }, []],
-    [503, { ...PROBLEM, 'fencing-result': 'unmatched' }, []],
+test('only a refusal that is certainly from a stop makes a request go again', () => {
+  const OLD_WRITE = { 'fencing-result': 'unavailable' }
+  const OLD_READ = { connection: 'close', 'content-type': 'application/problem+json' }
+  const SCOPED = { ...OLD_WRITE, 'fencing-scope': '/jobs/17' }
+  const cases: [status: number, headers: http.IncomingHttpHeaders, isSentAgain: boolean][] = [
+    [503, STOPPING, true],
+    [503, { ...STOPPING, ...SCOPED }, true],
+    [503, OLD_WRITE, true],
+    [503, OLD_READ, false],
+    [503, SCOPED, false],
+    [503, { 'fencing-result': 'unmatched' }, false],
+    [502, OLD_WRITE, false],
+    [204, STOPPING, false],
   ]
   for (const [statusCode, headers, expected] of cases) {
-    const response = message({ statusCode, headers })
-    const sentAgain = METHODS.filter((method) => resendOf(method).follows(response))
-    assert.deepEqual(sentAgain, expected, JSON.stringify([statusCode, headers]))
+    const follows = resendOf().follows(message({ statusCode, headers }))
+    assert.equal(follows, expected, JSON.stringify([statusCode, headers]))
   }
 })
 
 test('a request goes again only for a limited time after its first refusal', (t) => {
   let now = 0
   t.mock.method(performance, 'now', () => now)
-  const resend = resendOf('PUT')
+  const resend = resendOf()
   const followsAfter = (ms: number) => {
     now += ms
     return resend.follows(REFUSAL)
@@ -55,7 +56,7 @@ test('a body goes again whole, or not at all', (t) => {
     [[half, half], { follows: true, writes: 2, destroyed: false }],
     [[half, half, Buffer.alloc(1)], { follows: false, writes: 0, destroyed: true }],
   ] as const) {
-    const resend = resendOf('PUT', ...chunks)
+    const resend = resendOf(...chunks)
     const outgoing = http.request({ method: 'PUT', createConnection: () => new net.Socket() })
     t.after(() => outgoing.destroy())
     const { mock } = t.mock.method(outgoing, 'write', () => true)

@@ -19,6 +19,7 @@ import {
 } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
 import { startProgram } from '../../support/program.ts'
+import { isStopping } from '../../server/restarts.ts'
 import { isStopped } from '../../support/stopped.ts'
 import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
 
@@ -223,11 +224,16 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
     } as const
     const first = await startProxy(t, upstream.url, overrides, {}, folder)
     const { run, local } = await startIdleRun(t, `http://127.0.0.1:${port}`, ['--ttl', '5m'])
-    const slow = request(port, { method: 'POST', path: '/slow' })
+    // The stop lets a second slow request in, and serves nothing more once the first has ended.
+    const sendSlow = () => request(port, { method: 'POST', path: '/slow' })
+    const earlier = sendSlow()
     await until(() => upstream.seen.length === 1)
     const stopped = first.close()
-    await until(async () => (await request(port, { path: '/' })).status === 503)
-    upstream.seen.splice(1)
+    await until(() => isStopping(port))
+    const slow = sendSlow()
+    await until(() => upstream.seen.length === 2)
+    upstream.seen.shift()?.res.end()
+    await earlier
 
     const refusals = () => first.metric('fencing_requests_total', { result: 'unavailable' })
     const leaving = net.connect(Number(local.port), local.hostname)
@@ -239,8 +245,7 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
       ...bodies.map((body) => fetch(local.origin + SCOPE, { method: 'PUT', body })),
       fetch(local.origin + SCOPE),
     ]
-    const isRefusedTwice = async () => (await refusals()) > 2 * bodies.length
-    await Promise.race([...waiting, until(isRefusedTwice)])
+    await Promise.race([...waiting, until(async () => (await refusals()) > bodies.length)])
     upstream.seen[0]?.res.end()
     await Promise.all([slow, stopped])
     await startProxy(t, upstream.url, overrides, {}, folder)
@@ -255,8 +260,8 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
   test("the API's own 503 reaches the command, even if it looks like that of a stop", async (t) => {
     const upstream = await startUpstream(t, ({ res }) => {
       const type = 'application/problem+json'
-      const headers = { Connection: 'close', 'Content-Type': type, 'Fencing-Result': 'unavailable' }
-      res.writeHead(503, headers).end('{}')
+      const forged = { 'Fencing-Result': 'unavailable', 'Fencing-Stopping': 'true' }
+      res.writeHead(503, { Connection: 'close', 'Content-Type': type, ...forged }).end('{}')
     })
     const { port } = await startProxy(t, upstream.url, { leases: {} })
     const { local } = await startIdleRun(t, `http://127.0.0.1:${port}`)

@@ -10,8 +10,9 @@ import { EXIT, RunError } from './exit.ts'
 import { MAX_HEADER_BYTES, copyHead, copyTrailers, refuse, responseHeaders } from './messages.ts'
 import type { Outcomes } from './outcomes.ts'
 import type { Ownership } from './ownership.ts'
+import { probe } from './probe.ts'
 import { findPeer, hasSocketTables } from './proc.ts'
-import { Resend } from './resend.ts'
+import { RESEND_WITHIN_MS, Resend, isTooLongToKeep, saysStopping } from './resend.ts'
 import type { RunSettings } from './settings.ts'
 import { connect, createAgent, hasIdleConnection, portOf, reasonOf } from './transport.ts'
 
@@ -61,6 +62,26 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     head?: Buffer,
   ): Promise<void> {
     this.hasRequests = true
+    if (isTooLongToKeep(req) && (await probe(req, this.#settings)) === 'stopping')
+      await this.#awaitRestart(req)
+    if (!req.socket.destroyed) await this.#send(req, to, head)
+  }
+
+  /** Resets connections, so that no truncated response looks complete. Refuses all later requests. */
+  stop(): void {
+    this.#isStopped = true
+    for (const socket of this.#agents.keys()) drop(socket)
+  }
+
+  get #isOwner(): boolean {
+    return !this.#isStopped && !this.#ownership.signal.aborted
+  }
+
+  async #send(
+    req: http.IncomingMessage,
+    to: http.ServerResponse | Duplex,
+    head?: Buffer,
+  ): Promise<void> {
     const agent = this.#agentOf(req.socket)
     const needsSocket = this.#isOwner && !hasIdleConnection(agent)
     const socket = needsSocket ? await this.#connect(req.socket) : undefined
@@ -82,16 +103,6 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     req.headers = head === undefined ? {} : { connection: 'Upgrade', upgrade: 'websocket' }
     if (to instanceof http.ServerResponse) this.#proxy.web(req, to, options)
     else this.#proxy.ws(req, to, head, options)
-  }
-
-  /** Resets connections, so that no truncated response looks complete. Refuses all later requests. */
-  stop(): void {
-    this.#isStopped = true
-    for (const socket of this.#agents.keys()) drop(socket)
-  }
-
-  get #isOwner(): boolean {
-    return !this.#isStopped && !this.#ownership.signal.aborted
   }
 
   /** Waits for a proxy that is restarting. Nothing of the request has been sent, so this repeats no write. */
@@ -150,7 +161,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
         // If the pipe was waiting for `drain`, `unpipe` lets the body flow on, beyond what can be kept.
         req.unpipe().pause()
         outgoing.off('close', discardBody).destroy()
-        void this.#forwardAgain(req, res)
+        void this.#sendAgain(req, res, response)
         return
       }
       this.#watch(req, response)
@@ -167,14 +178,30 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     })
   }
 
-  async #forwardAgain(req: http.IncomingMessage, res: http.ServerResponse): Promise<void> {
-    this.outage = new RunError(EXIT.unreachable, `${this.#settings.url.origin} is stopping`)
-    this.#outcomes.sayOnce('outage', `waiting for the proxy. ${this.outage.message}`)
+  async #sendAgain(
+    req: http.IncomingMessage,
+    res: http.ServerResponse,
+    refusal: http.IncomingMessage,
+  ): Promise<void> {
     // http-proxy adds listeners to both for each attempt.
     for (const emitter of [req, res]) emitter.setMaxListeners(0)
-    await sleep(RESEND_AFTER_MS, undefined, { ref: false })
-    closeIfGone(req.socket)
-    if (!req.socket.destroyed) await this.forward(req, res)
+    // Some gateways close every connection. So that sign counts only if an attempt in vain would read more of the body.
+    await this.#awaitRestart(req, !saysStopping(refusal) && !req.complete)
+    if (!req.socket.destroyed) await this.#send(req, res)
+  }
+
+  /** Waits until a proxy that is stopping has gone, and behind a gateway, until the next one responds. */
+  async #awaitRestart(req: http.IncomingMessage, waitsWhileClosing = false): Promise<void> {
+    this.outage = new RunError(EXIT.unreachable, `${this.#settings.url.origin} is stopping`)
+    this.#outcomes.sayOnce('outage', `waiting for the proxy. ${this.outage.message}`)
+    let lastAt = performance.now() + RESEND_WITHIN_MS
+    while (this.#isOwner && !req.socket.destroyed && performance.now() < lastAt) {
+      await sleep(RESEND_AFTER_MS, undefined, { ref: false })
+      const result = await probe(req, this.#settings)
+      closeIfGone(req.socket)
+      if (result === 'stopping') lastAt = performance.now() + RESEND_WITHIN_MS
+      else if (result === 'other' || (result === 'closing' && !waitsWhileClosing)) return
+    }
   }
 
   #tunnel(outgoing: http.ClientRequest, req: http.IncomingMessage, socket: Duplex): void {

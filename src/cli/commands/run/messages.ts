@@ -99,7 +99,7 @@ function endToEnd({ rawHeaders }: http.IncomingMessage, ...dropped: string[]): H
   return headers.sort((a, b) => rank(a) - rank(b))
 }
 
-function hostOf({ headersDistinct, socket }: http.IncomingMessage): string {
+export function hostOf({ headersDistinct, socket }: http.IncomingMessage): string {
   return headersDistinct['host']?.[0] ?? `${socket.localAddress ?? ''}:${socket.localPort ?? ''}`
 }
 

@@ -1,13 +1,13 @@
 /**
- * A proxy that is stopping refuses new requests without forwarding them. Most commands would fail on that 503, so `run`
+ * A proxy that is stopping refuses requests without forwarding them. Most commands would fail on that 503, so `run`
  * sends the request again, as it waits for a port that is closed.
  */
 import type http from 'node:http'
 
-/** A stop refuses a request at its head, so `run` has seldom read more of the body by then. */
-export const MAX_KEPT_BYTES = 4 * 1024 * 1024
+/** More than a stop reads of a body before it refuses, together with the sockets' buffers at Linux's defaults. */
+export const MAX_KEPT_BYTES = 16 * 1024 * 1024
 
-/** Twice the default of `shutdownTimeout`. */
+/** How long `run` keeps trying, unless the proxy says that it is still stopping. */
 export const RESEND_WITHIN_MS = 60_000
 
 /** What is needed to send one request again. */
@@ -16,11 +16,9 @@ export class Resend {
   #chunks: Buffer[] | undefined = []
   #bytes = 0
   #lastAt: number | undefined
-  readonly #req: http.IncomingMessage
 
   /** The body must already be piped, and none of it read. */
   constructor(req: http.IncomingMessage) {
-    this.#req = req
     req.on('data', (chunk: Buffer) => {
       this.#bytes += chunk.length
       if (this.#bytes > MAX_KEPT_BYTES) this.#chunks = undefined
@@ -38,20 +36,26 @@ export class Resend {
   /** Whether to send the request again after this response. If not, it forgets the body. */
   follows(response: http.IncomingMessage): boolean {
     this.#lastAt ??= performance.now() + RESEND_WITHIN_MS
-    if (!isRefusedByStop(this.#req, response) || performance.now() > this.#lastAt)
-      this.#chunks = undefined
+    if (!isRefusedByStop(response) || performance.now() > this.#lastAt) this.#chunks = undefined
     return this.#chunks !== undefined
   }
 }
 
-function isRefusedByStop(
-  { method = '' }: http.IncomingMessage,
-  { statusCode, headers }: http.IncomingMessage,
-): boolean {
-  const { connection, 'fencing-result': result, 'fencing-scope': scope } = headers
-  // The API cannot set these headers. A write that was forwarded with the result `unavailable` has a scope.
-  if (statusCode !== 503 || connection !== 'close' || scope !== undefined) return false
-  if (result !== undefined) return result === 'unavailable'
-  // The refusal of a read has no result. If the API has sent this response, a second read does no harm.
-  return ['GET', 'HEAD'].includes(method) && headers['content-type'] === 'application/problem+json'
+/** Whether the request announces a body that is too long to keep. A gateway may read all of it before a refusal. */
+export function isTooLongToKeep({ headersDistinct }: http.IncomingMessage): boolean {
+  return Number(headersDistinct['content-length']?.[0]) > MAX_KEPT_BYTES
+}
+
+/** The proxy removes all `Fencing-` headers from the API's responses. */
+export function saysStopping({ headers }: http.IncomingMessage): boolean {
+  return headers['fencing-stopping'] === 'true'
+}
+
+function isRefusedByStop(response: http.IncomingMessage): boolean {
+  if (response.statusCode !== 503) return false
+  if (saysStopping(response)) return true
+  // Up to 0.4.0, only the refusal of a write is certain: a write that was forwarded with this result has a scope. A read
+  // gets the same response whether it was refused or cut off.
+  const { 'fencing-result': result, 'fencing-scope': scope } = response.headers
+  return result === 'unavailable' && scope === undefined
 }

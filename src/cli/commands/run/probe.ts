@@ -1,0 +1,55 @@
+/**
+ * Asks whether the proxy takes requests, without reading any of a command's body. Every release responds to an OPTIONS
+ * with `Max-Forwards: 0` itself, so the API never gets it.
+ */
+import { once } from 'node:events'
+import http from 'node:http'
+import https from 'node:https'
+import { hostOf } from './messages.ts'
+import { saysStopping } from './resend.ts'
+import type { RunSettings } from './settings.ts'
+import { createAgent } from './transport.ts'
+
+const TIMEOUT_MS = 5_000
+
+export type ProbeResult =
+  | 'stopping'
+  /** A gateway has responded that it cannot reach the proxy. */
+  | 'gateway-error'
+  /** The response closes its connection. That is the only sign that a proxy of 0.4.0 is stopping. */
+  | 'closing'
+  /** Any other response, or none. The request itself can wait for a closed port, and reports other errors. */
+  | 'other'
+
+/** The probe has the host and path of `req`, so that a gateway routes both alike. Never rejects. */
+export async function probe(
+  req: http.IncomingMessage,
+  settings: RunSettings,
+): Promise<ProbeResult> {
+  const { url, host = hostOf(req) } = settings
+  const agent = createAgent(settings)
+  try {
+    const request = (url.protocol === 'http:' ? http : https).request(url, {
+      agent,
+      method: 'OPTIONS',
+      path: req.url?.replace(/[?#].*/s, ''),
+      headers: { Host: host, 'Max-Forwards': 0 },
+      signal: AbortSignal.timeout(TIMEOUT_MS),
+    })
+    // A run that is over must not wait for the probe.
+    request.once('socket', (socket) => socket.unref())
+    request.on('error', () => undefined).end()
+    const [response] = (await once(request, 'response')) as [http.IncomingMessage]
+    return resultOf(response.resume())
+  } catch {
+    return 'other'
+  } finally {
+    agent.destroy()
+  }
+}
+
+function resultOf(response: http.IncomingMessage): ProbeResult {
+  if (saysStopping(response)) return 'stopping'
+  if ([502, 503, 504].includes(response.statusCode ?? 0)) return 'gateway-error'
+  return response.headers.connection === 'close' ? 'closing' : 'other'
+}
