@@ -25,6 +25,19 @@ export async function startDav(t: TestContext): Promise<DavServer> {
   const folder = await temporaryFolder(t)
   const root = path.join(folder, 'root')
   await mkdir(root)
+  const directives = `
+    root ${root};
+    dav_methods PUT DELETE MKCOL COPY MOVE;
+    dav_ext_methods PROPFIND OPTIONS;
+    location ~ ^(.*)/moved$ { return 308 $1/target; }
+    location ~ /v1-301$ { return 301 /v2$uri/target; }
+    location ~ /v1-307$ { return 307 /v2$uri/target; }`
+  return { url: await startNginx(t, directives), root }
+}
+
+/** nginx with one server, which has these directives. Resolves to its URL. */
+export async function startNginx(t: TestContext, directives: string): Promise<string> {
+  const folder = await temporaryFolder(t)
   const port = await freePort()
   const config = path.join(folder, 'nginx.conf')
   const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
@@ -36,7 +49,7 @@ export async function startDav(t: TestContext): Promise<DavServer> {
     # One process, so that its end is the end of all of it.
     master_process off;
     pid ${folder}/nginx.pid;
-    error_log stderr error;
+    error_log stderr crit;
     events {}
     http {
       access_log off;
@@ -44,12 +57,7 @@ export async function startDav(t: TestContext): Promise<DavServer> {
       client_max_body_size 0;
       server {
         listen 127.0.0.1:${port};
-        root ${root};
-        dav_methods PUT DELETE MKCOL COPY MOVE;
-        dav_ext_methods PROPFIND OPTIONS;
-        location ~ ^(.*)/moved$ { return 308 $1/target; }
-        location ~ /v1-301$ { return 301 /v2$uri/target; }
-        location ~ /v1-307$ { return 307 /v2$uri/target; }
+        ${directives}
       }
     }`,
   )
@@ -62,7 +70,7 @@ export async function startDav(t: TestContext): Promise<DavServer> {
     await exited
   })
   await until(() => accepts(port), 'nginx takes connections')
-  return { url: `http://127.0.0.1:${port}`, root }
+  return `http://127.0.0.1:${port}`
 }
 
 function accepts(port: number): Promise<boolean> {

@@ -1,0 +1,224 @@
+/**
+ * What a restart does to requests. Each situation runs against 0.3.0, 0.4.0 and this build, with five clients each. What
+ * either release completes, this build must complete, unless the situation names that client in `conflicts`.
+ */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { describe, test } from 'node:test'
+import { promisify } from 'node:util'
+import { CLI } from '../../support/built.ts'
+import { lacking } from '../../support/needs.ts'
+import { NGINX_FILES, NGINX_PACKAGES } from '../../support/nginx.ts'
+import { BUILDS, CLIENTS, type ClientName } from './clients.ts'
+import { prepareRestart } from './restart.ts'
+import type { Circumstances, Outcome, Restart, Setup } from './restart.ts'
+
+const SETUPS = {
+  'without leases': { hasLeases: false, hasNginx: false },
+  'without leases, behind nginx': { hasLeases: false, hasNginx: true },
+  'with leases': { hasLeases: true, hasNginx: false },
+  'with leases, behind nginx': { hasLeases: true, hasNginx: true },
+} satisfies Record<string, Setup>
+
+interface Situation extends Circumstances {
+  readonly play: (it: Restart, cli: string) => Promise<void>
+  /** With this build, for each of `CLIENTS`. One outcome stands for all. */
+  readonly expected: Partial<Record<keyof typeof SETUPS, Outcome | readonly Outcome[]>>
+  /** The clients that 0.3.0 may complete, at the risk of cutting them off. */
+  readonly conflicts?: readonly ClientName[]
+}
+
+/** Longer than the grace period of a stop. */
+const GRACE_MS = 1_500
+
+const WRITE = { name: 'state', body: 100 }
+const UPLOAD = { name: 'result', body: 30_000_000 }
+const WITHOUT_RESEND: readonly ClientName[] = ['curl', 'fetch', 'run 0.3.0']
+const RUNS_WAIT: readonly Outcome[] = ['refused', 'refused', 'done', 'done', 'done']
+const RUNS_RESEND: readonly Outcome[] = ['refused', 'refused', 'refused', 'done', 'done']
+const NEW_RUN_RESENDS: readonly Outcome[] = ['refused', 'refused', 'refused', 'refused', 'done']
+
+/** The stop begins, and soon afterwards, the API ends what it holds. */
+async function stopAndRelease(it: Restart, afterMs = GRACE_MS): Promise<void> {
+  await it.stop()
+  await it.after(afterMs)
+  it.endBodies()
+  it.api.release()
+}
+
+/** The clients send their requests when the stop has lasted `afterMs`. What delays the stop ends `forMs` later. */
+async function sendDuringStop(it: Restart, afterMs: number, forMs: number): Promise<void> {
+  await it.stop()
+  await it.after(afterMs)
+  it.send()
+  it.endBodies()
+  await it.whenEnded(forMs)
+  it.api.release()
+}
+
+/** How long to wait for clients that the stop should serve. 0.4.0 serves none, so its `run` waits for the restart. */
+const patienceWith = (cli: string) => (cli === BUILDS['0.4.0'] ? 2_000 : 50_000)
+
+async function sendBesideFeed(it: Restart, cli: string): Promise<void> {
+  await it.openFeed()
+  await sendDuringStop(it, GRACE_MS, patienceWith(cli))
+}
+
+const SITUATIONS: Record<string, Situation> = {
+  'a GET that outlasts the stop runs once': {
+    ask: { name: 'held' },
+    async play(it) {
+      it.send()
+      await it.whenAtApi()
+      await it.stop()
+    },
+    expected: { 'without leases': 'cut', 'with leases, behind nginx': 'cut' },
+  },
+
+  'a long download in progress': {
+    ask: { name: 'feed' },
+    async play(it) {
+      it.send()
+      await it.whenAtApi()
+      await stopAndRelease(it, 6_000)
+    },
+    expected: { 'with leases': 'done' },
+  },
+
+  'an upload in progress': {
+    ask: { name: 'result', body: 'chunked' },
+    async play(it) {
+      it.send()
+      await it.whenAtProxy()
+      await stopAndRelease(it)
+    },
+    expected: { 'without leases': 'done' },
+  },
+
+  'an upload that is being buffered for over half of shutdownTimeout': {
+    ask: { name: 'result', body: 'chunked' },
+    shutdownTimeout: '20s',
+    fence: { buffer: '1MiB' },
+    async play(it) {
+      it.send()
+      await it.whenAtProxy()
+      await stopAndRelease(it, 10_500)
+    },
+    expected: { 'with leases': 'done' },
+  },
+
+  'a write that waits for a connection': {
+    ask: WRITE,
+    maxConnections: 1,
+    async play(it) {
+      await it.holdWrite()
+      it.send()
+      await it.whenAtProxy(1)
+      await stopAndRelease(it)
+    },
+    expected: { 'without leases, behind nginx': 'done', 'with leases': 'done' },
+  },
+
+  'a write that waits at the barrier': {
+    ask: WRITE,
+    async play(it) {
+      for (const scope of it.scopes) await it.holdWrite(scope)
+      it.send()
+      await it.whenAtProxy(CLIENTS.length)
+      await stopAndRelease(it)
+    },
+    expected: { 'without leases': 'done' },
+  },
+
+  'a new read beside a feed': {
+    ask: { name: 'state' },
+    play: sendBesideFeed,
+    expected: { 'with leases, behind nginx': 'done' },
+  },
+
+  'a new chunked write beside a feed': {
+    ask: { name: 'state', body: 'chunked' },
+    play: sendBesideFeed,
+    expected: { 'with leases': 'done' },
+  },
+
+  'a new upload beside a feed': {
+    ask: UPLOAD,
+    shutdownTimeout: '10m',
+    play: sendBesideFeed,
+    expected: { 'with leases': 'done' },
+  },
+
+  'a new write, and a new run, beside a slow write': {
+    ask: WRITE,
+    async play(it, cli) {
+      await it.holdWrite()
+      await it.stop()
+      await it.after(GRACE_MS)
+      const run = [cli, 'run', '--url', it.url, '--scope', '/jobs/new', '--', 'true']
+      if (cli === CLI) await promisify(execFile)(process.execPath, run)
+      it.send()
+      await it.whenEnded(patienceWith(cli))
+      it.api.release()
+    },
+    expected: { 'with leases': 'done' },
+  },
+
+  'a new write while the port is closed': {
+    ask: WRITE,
+    async play(it) {
+      await it.holdWrite()
+      await sendDuringStop(it, GRACE_MS, 2_000)
+    },
+    expected: { 'without leases': RUNS_WAIT },
+  },
+
+  'a new write, when an earlier one has taken a third of shutdownTimeout': {
+    ask: WRITE,
+    shutdownTimeout: '18s',
+    async play(it) {
+      await it.holdWrite()
+      await sendDuringStop(it, 6_500, 3_000)
+    },
+    expected: { 'with leases': RUNS_RESEND, 'with leases, behind nginx': NEW_RUN_RESENDS },
+    conflicts: [...WITHOUT_RESEND, 'run 0.4.0'],
+  },
+
+  'a new upload in the second half of shutdownTimeout, which would be cut off': {
+    ask: UPLOAD,
+    shutdownTimeout: '20s',
+    async play(it) {
+      await it.openFeed()
+      await it.stop()
+      await it.after(10_500)
+      it.api.holdAll()
+      it.send()
+    },
+    expected: { 'with leases': NEW_RUN_RESENDS, 'with leases, behind nginx': NEW_RUN_RESENDS },
+    conflicts: ['run 0.3.0', 'run 0.4.0'],
+  },
+}
+
+const skip = lacking([...NGINX_FILES, '/usr/bin/curl'], `${NGINX_PACKAGES} curl`)
+
+describe('during a restart,', { skip }, () => {
+  for (const [name, situation] of Object.entries(SITUATIONS)) {
+    for (const [setup, outcomes] of Object.entries(situation.expected)) {
+      test(`${name}: ${setup}`, { timeout: 180_000 }, async (t) => {
+        const outcomesWith = async ([build, cli]: [string, string]) => {
+          const it = await prepareRestart(t, cli, SETUPS[setup as keyof typeof SETUPS], situation)
+          await situation.play(it, cli)
+          const found = await it.outcomes()
+          t.diagnostic(`${build}: ${Object.values(found).join(' ')}`)
+          return found
+        }
+        const all = await Promise.all(Object.entries(BUILDS).map(outcomesWith))
+        const now = all.at(-1) ?? assert.fail()
+        const expected = typeof outcomes === 'string' ? CLIENTS.map(() => outcomes) : outcomes
+        assert.deepEqual(Object.values(now), expected)
+        for (const client of CLIENTS.filter((one) => situation.conflicts?.includes(one) !== true))
+          if (all.some((found) => found[client] === 'done')) assert.equal(now[client], 'done')
+      })
+    }
+  }
+})
