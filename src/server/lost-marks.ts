@@ -78,12 +78,11 @@ export class LostMarksCheck {
   /** The first call compares the store with the history of earlier runs. Later calls drop the scopes that are protected. */
   async check(): Promise<void> {
     if (!this.#isCompared) {
-      if (await this.#isMigrating()) return
       if (this.#isShared) await this.#resets.load()
       else if (hasOnlySealedTokens(this.#dependencies.config()))
         await this.#keyChanges.check(this.#startedAt)
-      await this.#compare({ events: OF_MARKS, before: this.#startedAt, limit: HISTORY_PAGE })
-      this.#isCompared = true
+      const query = { events: OF_MARKS, before: this.#startedAt, limit: HISTORY_PAGE }
+      this.#isCompared = await this.#compare(query)
     }
     await this.#recheck()
   }
@@ -106,17 +105,24 @@ export class LostMarksCheck {
     return sessions.some(isMarker)
   }
 
-  async #compare(query: HistoryQuery & { readonly before: number }): Promise<void> {
+  /** Returns false if the comparison has to wait for a migration. */
+  async #compare(query: HistoryQuery & { readonly before: number }): Promise<boolean> {
     const { store, history, recorder } = this.#dependencies
     // The entries from before a known loss would report it again.
     const since = Math.max(this.#keyChanges.since, (recorder.lostMarks?.at ?? 0) + 1)
     const used = usedIn(await history.find({ ...query, since }), this.#resets.judgedUntil())
-    const low = (await findTooLow(store, used.slice(0, COMPARED_SCOPES))).map(describeLow)
-    if (low.length === 0) return
-    const isPruned = (await store.maintenance.status()).issueFloor !== undefined
-    const lost = low.filter((one) => !this.#isShared || !mayBeReset(one, isPruned))
-    if (lost.length > 0) this.#reportLost(lost, query.before)
-    else this.#reportPossible(low, query.before)
+    if (used.length === 0) return true
+    if (await this.#isMigrating()) return false
+    const low = await findTooLow(store, used.slice(0, COMPARED_SCOPES))
+    if (low.length > 0) await this.#report(low.map(describeLow), query.before)
+    return true
+  }
+
+  async #report(low: readonly LowMark[], at: number): Promise<void> {
+    const { issueFloor } = await this.#dependencies.store.maintenance.status()
+    const lost = low.filter((one) => !this.#isShared || !mayBeReset(one, issueFloor !== undefined))
+    if (lost.length > 0) this.#reportLost(lost, at)
+    else this.#reportPossible(low, at)
   }
 
   #reportLost(lost: readonly LowMark[], at: number): void {

@@ -11,6 +11,7 @@ export type MarkCheckDependencies = LostMarksDependencies & RenameDependencies
 export class MarkChecks {
   readonly #lost: LostMarksCheck
   readonly #renamed: RenameCheck
+  readonly #recorder: MarkCheckDependencies['recorder']
   readonly #isShared: boolean
   #isRunning = false
   #last = Promise.resolve()
@@ -20,6 +21,7 @@ export class MarkChecks {
   constructor(dependencies: MarkCheckDependencies, name: string) {
     this.#lost = new LostMarksCheck(dependencies, name)
     this.#renamed = new RenameCheck(dependencies, name)
+    this.#recorder = dependencies.recorder
     this.#isShared = dependencies.config().store.type !== 'sqlite'
     dependencies.conditions.addCheck(() => this.check())
   }
@@ -32,8 +34,9 @@ export class MarkChecks {
   start(): Promise<void> {
     this.#isRunning = true
     const checked = this.check()
-    // A shared store may not respond yet.
-    return this.#isShared ? Promise.resolve() : checked
+    // A shared store may not respond yet. A known loss is reported already, and its check can read the whole history.
+    const isLossKnown = this.#recorder.lostMarks !== undefined
+    return this.#isShared || isLossKnown ? Promise.resolve() : checked
   }
 
   /** Call it before the history closes. */
@@ -43,7 +46,7 @@ export class MarkChecks {
     this.#renamed.stop()
   }
 
-  /** Reads nothing unless the settings are new, or a finding may have ended. */
+  /** After its first success, it reads nothing unless the settings are new, or a finding may have ended. */
   check(): Promise<void> {
     void this.#inTurn(() => this.#lost.check())
     return this.#inTurn(() => this.#renamed.check())

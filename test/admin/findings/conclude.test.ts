@@ -138,6 +138,26 @@ test('lost marks at any replica need action until it withdraws them, whatever ha
   assert.deepEqual(other.findings(), [])
 })
 
+test('a possible loss is a warning, unless a later reset of its scope explains it', () => {
+  const base = troubled()
+  const [report = assert.fail()] = base.reports
+  const usedAt = base.now - 2_000
+  const possibleLosses = [{ scope: '/jobs/1', token: '42', usedAt, at: base.now }]
+  const severities = (records: typeof report.records, scope: string, at: number) => {
+    const resets = [
+      { event: 'reset_by_hand', scope, at: iso(at), until: iso(at), count: 1 } as const,
+    ]
+    return conclude({ ...base, reports: [{ ...report, records, possibleLosses }], resets })
+      .filter(({ kind }) => kind === 'marks_lost')
+      .map(({ severity }) => severity)
+  }
+  const records = { ...report.records, lostMarks: undefined }
+  assert.deepEqual(severities(records, '/jobs/1', usedAt + 1), [])
+  assert.deepEqual(severities(records, '/jobs/1', usedAt - 1), ['warning'])
+  assert.deepEqual(severities(records, '/jobs/2', usedAt + 1), ['warning'])
+  assert.deepEqual(severities(report.records, '/jobs/2', usedAt + 1), ['action'])
+})
+
 test('the floor of a prune needs action from three scopes on, at all replicas, for 26 hours', () => {
   const [one, other] = replicas()
   const belowFloor = { write: { isBelowFloor: true } }

@@ -13,6 +13,7 @@ const metric = (it: Stage, kind: string) => readMetric(it.adminPort, 'fencing_fi
 
 test('all is well only after a write has passed the fence and succeeded', async (t) => {
   const it = await stage(t)
+  await expectConditions(it)
   await it.expect('warning nothing_fenced_yet')
   assert.equal((await it.run('status')).code, 0)
   await it.send('PUT /jobs/17/state')
@@ -280,6 +281,7 @@ test('lost marks are no finding once the store is back', async (t) => {
   await it.restart({}, {}, () => copyFile(store, copy).then(() => copyFile(`${copy}.old`, store)))
   await it.expect('action marks_lost')
   await it.restart({}, {}, () => copyFile(copy, store))
+  await expectConditions(it)
   await it.expect()
 })
 
