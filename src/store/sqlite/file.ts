@@ -287,11 +287,14 @@ function mismatched(path: string): StoreFileError {
   )
 }
 
-/** The first prune sets the version and the floor in one transaction. */
+/** The first prune or resume sets the version and the floor in one transaction. */
 function checkIssueFloor(db: Database.Database, path: string): void {
   const isPruned = db.pragma('user_version', { simple: true }) === PRUNED_VERSION
   if (!isPruned || readIssueFloor(db) !== undefined) return
-  throw new StoreFileError('damaged', damaged(path, 'it was pruned, and has lost its issue floor'))
+  throw new StoreFileError(
+    'damaged',
+    damaged(path, 'it was pruned or resumed, and has lost its issue floor'),
+  )
 }
 
 export function readEarlierRuns(db: Database.Database): EarlierRuns[] {
