@@ -26,7 +26,12 @@ export interface EndpointReport {
   reject(problem: Problem): void
 }
 
-/** Sends the 100 that a client waits for. HTTP/1.0 has none (RFC 9110, 10.1.1). */
+/** Node's client would send its body again after a second 100. */
+const continued = new WeakSet<ServerResponse>()
+
+/** Sends the 100 that a client waits for, once. HTTP/1.0 has none (RFC 9110, 10.1.1). */
 export function sendContinue({ req, res, headers }: EndpointRequest): void {
-  if (headers.has('expect') && req.httpVersion === '1.1') res.writeContinue()
+  if (!headers.has('expect') || req.httpVersion !== '1.1' || continued.has(res)) return
+  continued.add(res)
+  res.writeContinue()
 }

@@ -86,6 +86,10 @@ export class Upstream {
     return this.#http.openExchanges?.() ?? []
   }
 
+  refuseUploads(): void {
+    this.#http.refuseUploads?.()
+  }
+
   get isInUse(): boolean {
     return this.#http.isInUse?.() ?? true
   }

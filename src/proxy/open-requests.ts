@@ -12,8 +12,14 @@ const GRACE_MS: Readonly<Record<OpenRead['kind'], number>> = {
   download: Infinity,
 }
 
-/** A read that began during the stop is slow if its body still arrives after this time. */
-const SLOW_MS = 1_000
+/** A late request is slow after this time. With a shorter one, ordinary writes that overlap would keep the stop from ending. */
+const SLOW_MS = GRACE_MS.unknown
+
+interface Late {
+  readonly since: number
+  /** It is a worker's. Its client could have sent it after the restart, so a stop must not mistake it for a long poll. */
+  readonly hasToken: boolean
+}
 
 /**
  * The requests at the upstream during a stop. A request is *late* if the stop has let it in. This polls, so that
@@ -23,7 +29,7 @@ export class OpenRequests {
   /** The longest that the upstream has been seen to take before it responds to a write. */
   slowestWriteMs = 0
   readonly #upstreams: () => readonly Upstream[]
-  readonly #lateSince = new WeakMap<IncomingMessage, number>()
+  readonly #late = new WeakMap<IncomingMessage, Late>()
   /** When a write that is not late was last seen. */
   #lastWriteAt = performance.now()
   #awaited: readonly OpenExchange[] = []
@@ -32,12 +38,12 @@ export class OpenRequests {
     this.#upstreams = upstreams
   }
 
-  addLate(req: IncomingMessage): void {
-    this.#lateSince.set(req, performance.now())
+  addLate(req: IncomingMessage, hasToken: boolean): void {
+    this.#late.set(req, { since: performance.now(), hasToken })
   }
 
   /**
-   * Whether the stop still waits for a request that is not late, or for a slow read. Other late requests do not count,
+   * Whether the stop still waits for a request that is not late, or for a slow one. Other late requests do not count,
    * because steady writes and renewed long polls would keep the stop from ending.
    */
   get hasAwaited(): boolean {
@@ -50,7 +56,7 @@ export class OpenRequests {
     for (const exchange of exchanges) {
       if (exchange.asOpenRead() !== undefined) continue
       this.slowestWriteMs = Math.max(this.slowestWriteMs, now - (exchange.silentSince ?? now))
-      if (!this.#lateSince.has(exchange.req)) this.#lastWriteAt = now
+      if (!this.#late.has(exchange.req)) this.#lastWriteAt = now
     }
     this.#awaited = exchanges.filter((exchange) => this.#isAwaited(exchange, now))
   }
@@ -70,16 +76,15 @@ export class OpenRequests {
 
   #isAwaited(exchange: OpenExchange, now: number): boolean {
     const read = exchange.asOpenRead()
-    const lateSince = this.#lateSince.get(exchange.req)
-    if (read === undefined) return lateSince === undefined
-    if (now >= this.#endOf(read, exchange.req)) return false
-    if (lateSince === undefined) return true
-    const lastedUntil = read.kind === 'download' ? now : read.progressAt
-    return lastedUntil - lateSince >= SLOW_MS
+    if (read !== undefined && now >= this.#endOf(read, exchange.req)) return false
+    const late = this.#late.get(exchange.req)
+    return late === undefined || now - late.since >= SLOW_MS
   }
 
   #endOf({ kind, progressAt }: OpenRead, req: IncomingMessage): number {
-    const since = Math.max(this.#lastWriteAt, this.#lateSince.get(req) ?? 0)
-    return Math.max(since, kind === 'unknown' ? progressAt : 0) + GRACE_MS[kind]
+    const late = this.#late.get(req)
+    const since = Math.max(this.#lastWriteAt, late?.since ?? 0)
+    if (kind !== 'unknown') return since + GRACE_MS[kind]
+    return late?.hasToken === true ? Infinity : Math.max(since, progressAt) + GRACE_MS.unknown
   }
 }

@@ -102,6 +102,11 @@ export class Proxy {
       for (const exchange of upstream.openExchanges()) exchange.stopIfUnsent()
   }
 
+  /** From now on, a request is refused if its turn comes before its client has sent the whole body. */
+  refuseUploads(): void {
+    for (const upstream of this.#upstreams) upstream.refuseUploads()
+  }
+
   /** Like `whenIdle`, but without the requests to the proxy's own endpoints. */
   async whenUpstreamIdle(): Promise<void> {
     await Promise.all(this.#upstreams.map(({ requests }) => requests.whenIdle()))
@@ -159,7 +164,7 @@ export class Proxy {
     plan: Plan,
   ): WriteEvent | Promise<WriteEvent | 'replan' | undefined> | undefined {
     request.rules = plan.rules
-    const admitted = this.#stop?.admits(request, isWrite(plan)) ?? true
+    const admitted = this.#stop?.admits(request, isWrite(plan), hasToken(request, settings)) ?? true
     if (admitted instanceof Promise)
       return admitted.then((mayGoOn) => (mayGoOn ? 'replan' : this.#refuseForStop(request, plan)))
     if (!admitted) return this.#refuseForStop(request, plan)
@@ -184,6 +189,10 @@ export class Proxy {
     this.#report.reject(req, res, 'stopping', { requestId: id })
     return undefined
   }
+}
+
+function hasToken({ headers }: Request, { config }: ProxySettings): boolean {
+  return headers.has(config.token.header.toLowerCase())
 }
 
 function isWrite(plan: Plan): boolean {

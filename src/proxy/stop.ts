@@ -37,6 +37,10 @@ export class Stop {
     return this.#open.slowestWriteMs
   }
 
+  get admitsWrites(): boolean {
+    return this.#allows(this.#open.slowestWriteMs)
+  }
+
   /** Call this regularly. When the stop no longer serves, it ends the requests that might last for ever. */
   poll(): void {
     this.#open.poll()
@@ -46,13 +50,13 @@ export class Stop {
   }
 
   /** Returns a promise if it needs the body. If that resolves to true, plan the request again, and ask once more. */
-  admits(request: Request, isWrite: boolean): boolean | Promise<boolean> {
+  admits(request: Request, isWrite: boolean, hasToken: boolean): boolean | Promise<boolean> {
     const expectedMs = isWrite ? this.#open.slowestWriteMs : 0
     if (!this.#allows(expectedMs)) return false
     const { req, upload } = request
     if (upload !== undefined && !this.#admitted.has(upload))
       return this.#whenAdmitted(request, upload, expectedMs)
-    this.#open.addLate(req)
+    this.#open.addLate(req, hasToken)
     return true
   }
 

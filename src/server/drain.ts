@@ -59,7 +59,7 @@ async function finishWithPortClosed(components: Components, time: StopTime): Pro
   await finishRequests(components, time, proxy.whenIdle())
 }
 
-/** Runs the lease service until the other requests have ended. */
+/** Renews and releases leases until the other requests have ended. */
 async function finishWithPortOpen(components: Components, time: StopTime): Promise<void> {
   const { listeners, leasing, proxy, clock } = components
   // If the stop is quick, systemd keeps new connections for the next start, and nobody is refused.
@@ -97,6 +97,9 @@ async function finishRequests(
   const stepEnd = clock.now() + time.stepMs
   for (;;) {
     stop.poll()
+    // A client that gets no lease asks again after the restart. One whose first write is refused may fail.
+    if (!stop.admitsWrites) leasing?.leases.stop()
+    if (time.isHalfOver) proxy.refuseUploads()
     refuseUnsent(components, time.lastSendAt(stop.slowestWriteMs))
     if ((await time.wait(ended, POLL_MS)) || time.isOver) return
     if (clock.now() < stepEnd) continue

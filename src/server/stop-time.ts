@@ -43,9 +43,13 @@ export class StopTime implements StopLimits {
     return this.#leftMs >= Math.max(this.#leastRequestMs, 2 * expectedMs)
   }
 
-  /** Its client or the upstream may slow down, so it also needs half of `shutdownTimeout`. */
+  /** From then on, no upload may begin, because its client or the upstream may be slow. */
+  get isHalfOver(): boolean {
+    return this.#leftMs < this.#halfMs
+  }
+
   allowsUpload(expectedMs: number): boolean {
-    return this.#leftMs >= this.#halfMs && this.allowsRequest(expectedMs)
+    return !this.isHalfOver && this.allowsRequest(expectedMs)
   }
 
   /** The last moment for sending a request that was admitted. It may always wait for half of `shutdownTimeout`. */

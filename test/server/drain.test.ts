@@ -8,6 +8,7 @@ import net from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { monotonicClock, type Clock } from '../../src/base/clock.ts'
+import type { Stop } from '../../src/proxy/stop.ts'
 import type { Components } from '../../src/server/assemble.ts'
 import { drain } from '../../src/server/drain.ts'
 import { ManualClock } from '../simulation/world.ts'
@@ -29,6 +30,7 @@ interface Situation {
   readonly handedOverAt?: number
   readonly successorAt?: number
   readonly slowestWriteMs?: number
+  readonly servesUntil?: number
 }
 
 /** `steps` gets the time at which each step was first taken. */
@@ -81,8 +83,15 @@ function standIns(clock: Clock, situation: Situation) {
       usesUpstream: true as boolean,
       stop(limits: object | undefined) {
         take(limits === undefined ? 'refuse requests' : 'limit requests')
-        return { poll: (): void => undefined, slowestWriteMs: situation.slowestWriteMs ?? 0 }
+        return {
+          poll: (): void => undefined,
+          slowestWriteMs: situation.slowestWriteMs ?? 0,
+          get admitsWrites() {
+            return limits === undefined || now() < (situation.servesUntil ?? NEVER)
+          },
+        } as Stop
       },
+      refuseUploads: () => take('refuse uploads'),
       refuseUnsent: () => take('refuse unsent requests'),
       whenUpstreamIdle: () => at(requestsEndAt),
       whenIdle: () => at(Math.max(requestsEndAt, leaseRequestsEndAt)),
@@ -151,6 +160,11 @@ test('with SQLite and leases, the port closes after the last response', async (t
     'refuse lease requests': 8_050,
     end: 8_250,
   })
+})
+
+test('a stop grants no lease once it would refuse a write', async (t) => {
+  const steps = await stepsOf(t, { ...BUSY, leases: 'sqlite', servesUntil: 2_000 })
+  assert.equal(steps['refuse grants'], 2_000)
 })
 
 test('a leader resigns when its changes are stored, and closes the port when another leads', async (t) => {

@@ -161,6 +161,7 @@ describe('a stop that waits for a download', { concurrency: true }, () => {
     const late = await get('/late')
     endDownload()
     await whenRefusing(proxy)
+    await until(async () => (await acquire(proxy.port, { scope: '/jobs/17' })).status === 503)
     const count = api.seen.length
     for (const text of [head(token), 'GET / HTTP/1.1\r\nHost: api\r\n\r\n']) {
       const client = await connect(t, proxy.port)
@@ -173,18 +174,17 @@ describe('a stop that waits for a download', { concurrency: true }, () => {
     await until(() => late.client.received.endsWith('late'))
   })
 
-  test('keeps serving while it waits for a download that it has let in', async (t) => {
+  test('waits for a slow read of a worker that it has let in, and serves again meanwhile', async (t) => {
     const { proxy, get, token, stopped, endDownload } = await stopDuringDownload(t)
-    const late = await get('/late')
-    late.res.writeHead(200, { 'Content-Length': 4 }).write('la')
+    const poll = await get('/poll')
+    const job = await get('/cron.php', `Fencing-Token: ${token}`)
     endDownload()
-    await until(() => late.client.received.endsWith('la'))
-    const since = performance.now()
-    await until(
-      async () =>
-        (await write(proxy.port, token)).status === 200 && performance.now() > since + 1_000,
-    ).finally(() => late.res.end('te'))
+    await whenRefusing(proxy)
+    await until(async () => (await write(proxy.port, token)).status === 200)
+    job.res.end('ran')
     assert.equal((await stopped).clean, true)
+    await until(() => job.client.received.endsWith('ran'))
+    assert.match(poll.client.received, /^HTTP\/1.1 503/)
   })
 
   for (const [name, framing, begin, end] of [
@@ -201,6 +201,7 @@ describe('a stop that waits for a download', { concurrency: true }, () => {
       }
       whole.send(end)
       await until(() => whole.received.endsWith('done')).finally(endDownload)
+      assert.equal(whole.received.match(/HTTP\/1.1 100/g)?.length, 1)
       await until(() => stalled.received.includes('}'))
       assert.match(stalled.received, REFUSAL)
       assert.deepEqual([(await stopped).clean, api.seen.length], [true, 2])

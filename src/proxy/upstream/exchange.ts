@@ -108,6 +108,8 @@ export interface Forwarder {
   send(outgoing: Outgoing): Exchange
   /** Tunnels have none, because a stop closes them at once. */
   openExchanges?(): readonly OpenExchange[]
+  /** From now on, an exchange ends as `stopping` if it would begin to send a body that is still arriving. */
+  refuseUploads?(): void
   /** Whether any exchange has a connection. */
   isInUse?(): boolean
   /** Aborts every exchange and closes every connection. */

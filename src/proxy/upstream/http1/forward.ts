@@ -35,13 +35,15 @@ export function createForwarder(
   }
   const { pins = new Pins() } = settings
   const deadlines = new Deadlines<HttpExchange>()
+  const stop = { refusesUploads: false }
   return {
     send(outgoing) {
-      const exchange = new HttpExchange(outgoing, settings, deadlines)
+      const exchange = new HttpExchange(outgoing, settings, deadlines, stop)
       exchange.begin(pools[outgoing.traffic], pins)
       return exchange
     },
     openExchanges: () => deadlines.all,
+    refuseUploads: () => void (stop.refusesUploads = true),
     isInUse: () => deadlines.all.some((exchange) => exchange.connection !== undefined),
     close() {
       for (const exchange of deadlines.all) exchange.abortFor('stopping')

@@ -41,6 +41,11 @@ type Phase =
 /** Whether the connection may carry another exchange. The head of the response decides that. */
 type Reuse = 'no' | 'yes' | 'after-upload'
 
+/** See `Forwarder.refuseUploads`. */
+interface StopState {
+  readonly refusesUploads: boolean
+}
+
 /**
  * One request and its response. It holds the phase and the connection, and decides how the exchange ends.
  * `RequestWriter` takes the request from the client to the upstream, and `ResponseWriter` takes the response back.
@@ -53,6 +58,7 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
   readonly #treatment: (typeof TRAFFIC)[Traffic]
   readonly #settings: ForwardSettings
   readonly #deadlines: Deadlines<HttpExchange>
+  readonly #stop: StopState
   readonly #timeouts: Timeouts
   readonly #request: RequestWriter
   readonly #response: ResponseWriter
@@ -64,11 +70,17 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
   /** Stops watching the client's socket for a disconnect. */
   #stopWatching: (() => void) | undefined
 
-  constructor(outgoing: Outgoing, settings: ForwardSettings, deadlines: Deadlines<HttpExchange>) {
+  constructor(
+    outgoing: Outgoing,
+    settings: ForwardSettings,
+    deadlines: Deadlines<HttpExchange>,
+    stop: StopState,
+  ) {
     this.#outgoing = outgoing
     this.#treatment = TRAFFIC[outgoing.traffic]
     this.#settings = settings
     this.#deadlines = deadlines
+    this.#stop = stop
     this.#timeouts = new Timeouts(settings, settings[this.#treatment.timeout], deadlines)
     this.#request = new RequestWriter(outgoing, this.#timeouts, this)
     this.#response = new ResponseWriter(outgoing, this.#timeouts, this)
@@ -131,6 +143,7 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
   }
 
   take(connection: Connection): boolean {
+    if (this.#stop.refusesUploads && this.#request.isArriving) this.abortFor('stopping')
     if (!this.#request.maySend()) return false
     this.#stopWatching?.()
     this.#phase = 'connected'

@@ -35,6 +35,11 @@ export class RequestWriter implements BodyCollectorEvents, BufferEvents {
     return this.#buffered?.isWhole === true
   }
 
+  /** Whether the client has yet to send a part of the body. */
+  get isArriving(): boolean {
+    return this.#outgoing.upload !== undefined && !this.#outgoing.req.complete
+  }
+
   /** See `BufferedUpload.stall`. */
   get stall(): Error | undefined {
     return this.#buffered?.stall

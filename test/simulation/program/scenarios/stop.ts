@@ -1,5 +1,6 @@
 /** A stop finishes what it has admitted. With SQLite and leases, it also serves, costs no lease, and cuts no write off. */
 import assert from 'node:assert/strict'
+import type { Connection } from '../client.ts'
 import type { Deployment } from '../deployment.ts'
 import { json } from '../ownership.ts'
 import type { Scenario, Scenarios } from './scenario.ts'
@@ -61,13 +62,13 @@ export const STOP: Scenarios = {
       await it.machine.sleep(100)
       const stopped = it.cluster.stop(it.leader)
       const statuses: number[] = []
-      await it.machine.sleep(500)
+      await it.machine.sleep(400)
+      await it.own(it.leader, '/jobs/2')
       for (let step = 0; step < 9; step++) {
         const [{ status }] = await Promise.all([it.write(token), it.machine.sleep(3_200)])
         statuses.push(status)
       }
       assert.match(statuses.join(' '), /^(200 ){8}503$/)
-      await it.own(it.leader, '/jobs/2')
       assert.equal(await stopped, true)
     },
   },
@@ -81,6 +82,21 @@ export const STOP: Scenarios = {
       assert.equal(await it.cluster.stop(it.leader), true)
       const statuses = (await Promise.all(writes)).map(({ status }) => status)
       assert.deepEqual(statuses.sort(), [200, 200, 200, 503, 503])
+    },
+  },
+
+  'a stop begins no upload in the second half of its time': {
+    setup: { settle: 20 },
+    async play(it) {
+      await it.write((await it.own()).token, { status: 202 })
+      const script = (connection: Connection) => Promise.resolve(connection.send('1\r\na\r\n'))
+      const upload = { headers: { 'Transfer-Encoding': 'chunked' }, script }
+      const { token } = await it.own()
+      const writes = [it.write(token), it.write(token, {}, upload)]
+      await it.machine.sleep(100)
+      assert.equal(await it.cluster.stop(it.leader), true)
+      const statuses = (await Promise.all(writes)).map(({ status }) => status)
+      assert.deepEqual(statuses, [200, 503])
     },
   },
 
