@@ -5,20 +5,17 @@ import path from 'node:path'
 import { promisify } from 'node:util'
 import { CACHE } from '../deploy/tools.ts'
 
-/** How each release is built, without its type checks: the three builds of 0.1.0, then 0.2.0 to 0.4.0. */
-const BUILDS = {
-  '05c7c57': 'npx tsc --noCheck',
-  '70fe8ff': 'npx tsc --noCheck -p src/client && node src/build.js',
-  '9f8180e': 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
-  c92f462: 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
-  '85e58d5': 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
-  '3107613': 'npx tsc --noCheck -p src/client && node deploy/release/bundle.js',
+/** The commits that were released, oldest first: the three builds of 0.1.0, then 0.2.0 to 0.4.0. */
+export const RELEASES = ['05c7c57', '70fe8ff', '9f8180e', 'c92f462', '85e58d5', '3107613'] as const
+
+export type Release = (typeof RELEASES)[number]
+
+/** How a release is built, without its type checks. */
+function buildOf(commit: Release): string {
+  if (commit === '05c7c57') return 'npx tsc --noCheck'
+  const bundle = commit === '70fe8ff' ? 'src/build.js' : 'deploy/release/bundle.js'
+  return `npx tsc --noCheck -p src/client && node ${bundle}`
 }
-
-export type Release = keyof typeof BUILDS
-
-/** The commits that were released, oldest first. */
-export const RELEASES = Object.keys(BUILDS) as readonly Release[]
 
 export const LAST_RELEASE: Release = '3107613'
 
@@ -48,7 +45,7 @@ async function build(commit: Release, folder: string): Promise<void> {
     npm ci --include=dev --ignore-scripts --prefer-offline --no-audit --no-fund
     rm -r node_modules/better-sqlite3
     cp -r "$checkout/node_modules/better-sqlite3" node_modules
-    (${BUILDS[commit]}) >&2
+    (${buildOf(commit)}) >&2
     touch .built`
   await mkdir(CACHE, { recursive: true })
   await promisify(execFile)('flock', [`${folder}.lock`, 'bash', '-c', script, folder])
