@@ -17,7 +17,10 @@ export interface Frame {
   readonly isCurrent: boolean
   /** It is current, and its checksum follows from the one that is stored in the frame before it. */
   readonly isValid: boolean
-  /** It was written right after the frame before it: it is valid, or only a tear of its fields has made it invalid. */
+  /**
+   * It was written right after the frame before it. It is valid, or would be without a tear of its own fields, or
+   * without damage to that frame's checksum.
+   */
   readonly continues: boolean
   readonly page: number
   /** Whether it ends a transaction. It is also true if that cannot be ruled out. */
@@ -48,12 +51,15 @@ export function* readFrames(fd: number, validHeader: Buffer): Generator<Frame> {
   const frame = viewOf(Buffer.alloc(FRAME_HEADER_BYTES + header.getUint32(8)))
   const bytes = frame.byteLength
   let previous = checksumAt(header, 24)
+  /** The checksum that the frame before should have, if it is current and has another one. */
+  let expected: Checksum | undefined
   let lastSize: number | undefined
   for (let at = HEADER_BYTES; readSync(fd, frame, { position: at }) === bytes; at += bytes) {
     const { page, size } = fieldsOf(frame)
     const isCurrent = frame.getBigUint64(8) === header.getBigUint64(16)
-    const isValid =
-      isCurrent && isSame(checksumOf(frame, previous, isLittle), checksumAt(frame, 16))
+    const stored = checksumAt(frame, 16)
+    const computed = isCurrent ? checksumOf(frame, previous, isLittle) : undefined
+    const isValid = computed !== undefined && isSame(computed, stored)
     const mayBeOld = !isValid && isSplitAt(at)
     const recovered =
       !isValid && (isCurrent || mayBeOld) ? recoverFields(frame, previous, isLittle) : undefined
@@ -62,10 +68,13 @@ export function* readFrames(fd: number, validHeader: Buffer): Generator<Frame> {
     const hasTornFields = mayBeOld && recovered?.size === 0
     const wasCommit = recovered?.page === page && recovered.size === lastSize
     const isCommit = size === 0 ? wasCommit : !hasTornFields
-    const continues = isValid || (isCurrent && hasTornFields)
+    const followsExpected =
+      expected !== undefined && isSame(checksumOf(frame, expected, isLittle), stored)
+    const continues = isValid || (isCurrent && (hasTornFields || followsExpected))
     yield { end: at + bytes, isCurrent, isValid, continues, page, isCommit, mayBeOld }
     if (isValid && isCommit) lastSize = size
-    previous = checksumAt(frame, 16)
+    previous = stored
+    expected = isValid ? undefined : computed
   }
 }
 

@@ -257,6 +257,16 @@ describe('a store is refused', () => {
     )
   })
 
+  test('if the checksum of the last commit but one has changed', () => {
+    assertAll(
+      pairs().map(([damaged, last]) => {
+        const field: Range = [damaged.end - FRAME + 16, damaged.end - FRAME + 24]
+        const result = open(mains.old, tear(walAfter(last), wals.old, [field], 'noise'))
+        return [`${field.join()}: ${result}`, result === 'incomplete']
+      }),
+    )
+  })
+
   test('if a tear leaves an old commit field that the checksum cannot disprove', () => {
     const split = offsetOf(SPLIT_FRAME)
     const sectors: Range[] = [
