@@ -2575,7 +2575,7 @@ components:
           anyOf:
             - type: string
             - type: 'null'
-          description: Null until a store's first mark is pruned.
+          description: Null until a store's first mark is pruned, or a SQLite store is resumed.
         limitedBy:
           anyOf:
             - type: object

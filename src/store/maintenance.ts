@@ -42,6 +42,8 @@ export interface Floors {
   readonly floor?: Token | undefined
   /** Undefined until the first prune. */
   readonly issueFloor?: Token | undefined
+  /** The stored issue floor, if it only repeats `floor`. The store then has the format of a pruned one. */
+  readonly replacedIssueFloor?: Token | undefined
 }
 
 export interface StoreStatus extends Floors {

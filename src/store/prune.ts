@@ -1,6 +1,6 @@
 /** Deletes the marks of finished scopes, while proxies use the store. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { formatToken, highest, joinToken, MAX_PART, type Token } from '../base/token.ts'
+import { formatToken, highest, joinToken, MAX_PART, splitToken, type Token } from '../base/token.ts'
 import { OLDER_VERSION, PRUNE_BATCH, type Maintenance, type StoredMark } from './maintenance.ts'
 import { isByHand } from './metadata.ts'
 import { batches } from './pages.ts'
@@ -34,7 +34,7 @@ export interface PruneProgress {
     /** With a lease or a presence. */
     readonly inUse: number
   }
-  /** Null until a store's first mark is pruned. */
+  /** Null until a store's first mark is pruned, or a SQLite store is resumed. */
   readonly issueFloor: string | null
   /** With `below`, after the first pass: the lowest token in use. Null if none is lower than `below`. */
   readonly limitedBy?: { readonly scope: string; readonly token: string } | null
@@ -67,7 +67,7 @@ export async function* prune(
   const maxFloor = maxFloorBelow(maxToken)
   const kept = { external: 0, recent: 0, inUse: 0 }
   let pruned = 0
-  let floor: Token | undefined = status.issueFloor
+  let floor: Token | undefined = status.issueFloor ?? status.replacedIssueFloor
   let choice: FloorChoice | undefined
   const progress = (): PruneProgress => ({
     scanned: pruned + kept.external + kept.recent + kept.inUse,
@@ -122,7 +122,10 @@ export async function* prune(
 
 /** Only a wrong token brings a mark near the maximum. As the floor, it would leave new scopes without tokens. */
 function maxFloorBelow(maxToken: Token): Token {
-  return (maxToken > 2n * SPARE_TOKENS ? maxToken - SPARE_TOKENS : maxToken / 2n) as Token
+  // Only the number counts. Otherwise a maximum such as 1.1000000 would keep every mark of its generation.
+  const { number } = splitToken(maxToken)
+  const isSmall = number > 0n && number <= 2n * SPARE_TOKENS
+  return (maxToken - (isSmall ? number - number / 2n : SPARE_TOKENS)) as Token
 }
 
 function isIssued({ mark, lastGrant, raisedBy }: StoredMark): boolean {

@@ -28,12 +28,13 @@ export function readConfirmedGeneration(db: Database): bigint | undefined {
   return firstAllowed >= joinToken(generation, 0n) ? generation : undefined
 }
 
-/** Leaves out an issue floor that the generation has replaced. */
 export function readFloors(db: Database): Floors {
   const [generation, issueFloor] = [readGeneration(db), readIssueFloor(db)]
   if (generation === undefined) return { issueFloor }
   const floor = joinToken(generation, 0n)
-  return { floor, issueFloor: issueFloor === floor - 1n ? undefined : issueFloor }
+  return issueFloor === floor - 1n
+    ? { floor, replacedIssueFloor: issueFloor }
+    : { floor, issueFloor }
 }
 
 /** Never lowers it. Must run in a transaction. */

@@ -48,6 +48,15 @@ test('no lease from before passes, sealed or bare, and a lower generation is not
   }
 })
 
+test('a prune does not warn of a change of the format that the resume has made', async (t) => {
+  const site = await siteOf(t)
+  const prune = ['prune', '/', '--unused-for', '1h']
+  await stop(await site.start({ leases: {} }))
+  assert.match(await site.succeed(prune), /changes its format/)
+  await site.succeed(RESUME)
+  assert.equal(await site.succeed(prune), '')
+})
+
 test('after a kill during the wait, a proxy admits no write and grants no lease until it has waited itself', async (t) => {
   const site = await siteOf(t)
   await stop(await site.start())

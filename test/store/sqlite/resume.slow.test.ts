@@ -6,6 +6,7 @@ import { describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
 import { formatToken } from '../../../src/base/token.ts'
 import { addressOf, maxSilenceMsOf } from '../../../src/store/metadata.ts'
+import { prune } from '../../../src/store/prune.ts'
 import { restore } from '../../../src/store/sqlite/restore.ts'
 import { resumeFile, type FileResumeRequest } from '../../../src/store/sqlite/resume.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -91,6 +92,21 @@ test('only the resume changes the format, to that of a pruned store', async () =
   assert.ok(!fs.readFileSync(path).includes('lowest_generation'))
   await resume(path)
   assert.equal(versionOf(path), 7)
+})
+
+test('a prune goes on in the new generation, under the token.max that the command suggests', async () => {
+  const path = newPath()
+  await resume(path)
+  const file = await open(path)
+  await finish(file, '/finished')
+  const prunedBelow = async (max: string) => {
+    const request = { prefix: '', unusedForMs: -1, dryRun: true }
+    let pruned = 0
+    for await ({ pruned } of prune(file.store.maintenance, request, token(max)));
+    return pruned
+  }
+  assert.equal(await prunedBelow('2.1000000000'), 1)
+  assert.equal(await prunedBelow('2.1'), 0)
 })
 
 test('waits as long as the settings or the last run say, also after a clean stop', async () => {
