@@ -8,7 +8,6 @@ import net from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { monotonicClock, type Clock } from '../../src/base/clock.ts'
-import type { Stop } from '../../src/proxy/stop.ts'
 import type { Components } from '../../src/server/assemble.ts'
 import { drain } from '../../src/server/drain.ts'
 import { ManualClock } from '../simulation/world.ts'
@@ -89,7 +88,7 @@ function standIns(clock: Clock, situation: Situation) {
           get admitsWrites() {
             return limits === undefined || now() < (situation.servesUntil ?? NEVER)
           },
-        } as Stop
+        }
       },
       refuseUploads: () => take('refuse uploads'),
       refuseUnsent: () => take('refuse unsent requests'),
@@ -116,7 +115,7 @@ function standIns(clock: Clock, situation: Situation) {
       },
     },
   }
-  return { components: components as Components, steps, take }
+  return { components: components as object as Components, steps, take }
 }
 
 /** The time of each step, in their order. */

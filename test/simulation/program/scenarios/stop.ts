@@ -89,7 +89,7 @@ export const STOP: Scenarios = {
     setup: { settle: 20 },
     async play(it) {
       await it.write((await it.own()).token, { status: 202 })
-      const script = (connection: Connection) => Promise.resolve(connection.send('1\r\na\r\n'))
+      const script = async (connection: Connection) => connection.send('1\r\na\r\n')
       const upload = { headers: { 'Transfer-Encoding': 'chunked' }, script }
       const { token } = await it.own()
       const writes = [it.write(token), it.write(token, {}, upload)]
