@@ -4,10 +4,7 @@ import type { Seals } from '../fence/seal.ts'
 import type { Clients } from '../http/client.ts'
 import type { Permissions } from '../http/permissions.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
-import type { History } from '../telemetry/history/history.ts'
-import type { Metrics } from '../telemetry/metrics.ts'
-import type { Recorder } from '../telemetry/records/recorder.ts'
-import type { ThrottledLog } from '../telemetry/throttled-log.ts'
+import type { LeaseApiEvents } from './events.ts'
 import type { Leases } from './leases.ts'
 import type { Relay } from './relay.ts'
 
@@ -34,14 +31,8 @@ export interface LeaseEndpointDependencies {
   readonly whenNamed: (scope: string) => Promise<boolean>
   readonly seals: Seals
   readonly clients: Clients
-  readonly metrics: Metrics
   readonly log: Log
-  readonly refusals: ThrottledLog
-  readonly history: History
-  readonly recorder: Pick<
-    Recorder,
-    'recordValidLeaseRequest' | 'recordRefusedLeaseRequest' | 'recordInvalid'
-  >
+  readonly events: LeaseApiEvents
   /** Used while another replica is the leader. */
   readonly relay?: Relay | undefined
 }

@@ -21,7 +21,7 @@ export interface ByScope {
 }
 
 export async function acquire(
-  { leases, scopes, whenNamed, seals, clients, metrics, relay }: LeaseEndpointDependencies,
+  { leases, scopes, whenNamed, seals, clients, events, relay }: LeaseEndpointDependencies,
   settings: LeaseEndpointSettings,
   request: FastifyRequest<{ Body: AcquireBody }>,
   reply: FastifyReply,
@@ -33,7 +33,7 @@ export async function acquire(
   const terms = termsOf(body, holder, settings)
   if ('error' in terms) return refuse(request, reply, 'lease-request', { detail: terms.error })
   const refuseBusy = (scope: string) => {
-    metrics.leaseTimeouts.inc()
+    events.timedOut()
     return refuse(request, reply, 'lease-busy', { scope })
   }
   const refuseName = () => {
@@ -97,7 +97,7 @@ export async function acquire(
 }
 
 export async function renew(
-  { leases, seals, metrics }: LeaseEndpointDependencies,
+  { leases, seals, events }: LeaseEndpointDependencies,
   settings: LeaseEndpointSettings,
   request: FastifyRequest<ByLease>,
   reply: FastifyReply,
@@ -109,7 +109,7 @@ export async function renew(
     return refuse(request, reply, 'lease-request', { detail: ttlMs.error })
   const held =
     ttlMs === undefined ? leases.renew(params.lease) : await leases.renewFor(params.lease, ttlMs)
-  metrics.leaseRenewals.inc({ result: held === undefined ? 'over' : 'renewed' })
+  events.renewalEnded(held === undefined ? 'over' : 'renewed')
   return held === undefined ? refuse(request, reply, 'lease-over') : grantOf(held, seal)
 }
 

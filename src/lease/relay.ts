@@ -3,7 +3,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { ServerTls } from '../http/net/certificate.ts'
 import { ReplicaAgent } from '../http/net/replica-agent.ts'
 import type { Credentials } from '../http/permissions.ts'
-import type { ThrottledLog } from '../telemetry/throttled-log.ts'
+import type { LeaseApiEvents } from './events.ts'
 import type { Peer } from '../fence/replica/peers.ts'
 import type { Replica } from '../fence/replica/replica.ts'
 import type { Seals } from '../fence/seal.ts'
@@ -55,14 +55,14 @@ export interface Relayed {
 /** Relays lease requests to the leader. */
 export class Relay {
   readonly #replica: Replica
-  readonly #refusals: ThrottledLog
+  readonly #events: Pick<LeaseApiEvents, 'leaderUnreachable'>
   readonly #seals: Seals
   readonly #agent = new ReplicaAgent()
   #isClosed = false
 
-  constructor(replica: Replica, refusals: ThrottledLog, seals: Seals) {
+  constructor(replica: Replica, events: Pick<LeaseApiEvents, 'leaderUnreachable'>, seals: Seals) {
     this.#replica = replica
-    this.#refusals = refusals
+    this.#events = events
     this.#seals = seals
   }
 
@@ -148,7 +148,7 @@ export class Relay {
         body: response.body,
       }
     } catch (error) {
-      if (!this.#isClosed) this.#report(address, error)
+      if (!this.#isClosed) this.#events.leaderUnreachable(address, error)
       return exchange.isSent() ? 'unknown' : 'not sent'
     } finally {
       reply.raw.off('close', onClose)
@@ -165,7 +165,7 @@ export class Relay {
       const { body } = await this.#agent.request(address, { ...target, method: 'DELETE' })
       await body.dump()
     } catch (error) {
-      this.#report(address, error)
+      this.#events.leaderUnreachable(address, error)
     }
   }
 
@@ -191,13 +191,6 @@ export class Relay {
   async close(): Promise<void> {
     this.#isClosed = true
     await this.#agent.close()
-  }
-
-  #report(address: string, err: unknown): void {
-    this.#refusals.warn(
-      { event: 'leader_unreachable', address, err },
-      'the leader did not respond; if this persists, check its `advertise` setting, and that this replica can reach that address',
-    )
   }
 }
 

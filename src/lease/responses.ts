@@ -1,14 +1,10 @@
 /** Error responses of the lease API, and responses that do not arrive. */
 import type { FastifyError, FastifyReply, FastifyRequest } from 'fastify'
-import type { Log } from '../base/log.ts'
 import { SEND_JSON } from '../http/json-api.ts'
 import { problemOf, type Problem, type ResponseDetails } from '../http/problems.ts'
 import { StoreError } from '../store/store.ts'
-import { logFailure } from '../telemetry/failure.ts'
-import type { LeaseEndpointDependencies } from './dependencies.ts'
-import { RELAYED } from './relay.ts'
+import type { LeaseApiEvents } from './events.ts'
 import type { AcquireBody } from './schemas.ts'
-import { mayAskAgain } from './waiting-clients.ts'
 
 export function refuse(
   { id }: FastifyRequest,
@@ -24,85 +20,22 @@ export function refuse(
 }
 
 export function refuseForbidden(
-  { refusals, clients }: LeaseEndpointDependencies,
+  events: LeaseApiEvents,
   request: FastifyRequest,
   reply: FastifyReply,
   { scope, detail }: Pick<ResponseDetails, 'scope' | 'detail'>,
 ) {
-  const { id: requestId, method, raw } = request
-  refusals.warn(
-    { event: 'lease_refused', result: '403', requestId, method, scope, reason: detail },
-    'a request to the lease service was forbidden',
-    () => clients.of(raw),
-  )
+  events.forbidden(request, scope, detail)
   return refuse(request, reply, 'forbidden', { scope, detail })
 }
 
-/** Logs a refusal. Omits the path, which contains the secret lease id. */
-export function reportRefusal(
-  { refusals, history, clients, scopes }: LeaseEndpointDependencies,
-  request: FastifyRequest,
-  status: number,
-): void {
-  // `refuseForbidden` knows the reason.
-  if (status === 403) return
-  const about = { result: status.toString(), requestId: request.id }
-  const client = () => clients.of(request.raw)
-  if (status === 410 && request.method === 'POST') {
-    refusals.warn(
-      { event: 'lease_renewal_failed', ...about },
-      'a holder tried to renew a lease that has ended',
-      client,
-    )
-    return
-  }
-  const line = { event: 'lease_refused', ...about, method: request.method }
-  // Contention is normal, so it is not logged as a warning.
-  if (status === 409) {
-    const body = request.body as AcquireBody
-    const { scope, holder } = body
-    const asking = clients.holder(request.raw, holder ?? undefined)
-    // A relayed request is recorded by the replica that knows the client. `WaitingClients` records a wait.
-    if (request.headers[RELAYED] === undefined && !mayAskAgain(body)) {
-      history.note({ event: 'lease_refused', scope: scopes.find(scope) ?? scope, holder: asking })
-    }
-    refusals.info(
-      { ...line, scope },
-      'a lease was refused, because another client holds the scope',
-      client,
-    )
-  } else if (status === 404 || status === 410) {
-    refusals.info(line, 'a request to the lease service found no such lease or path', client)
-  } else refusals.warn(line, 'a request to the lease service was refused', client)
-}
-
-const REFUSED = {
-  forbidden: 'The client may not have the lease that it asked for.',
-  invalid: 'The request for a lease named a scope that no route allows, or had another error.',
-}
-
-/** A 409 and a 5xx are no mistakes of the client or of the settings. */
-export function recordAcquire(
-  { recorder, clients }: LeaseEndpointDependencies,
-  { raw, headers }: FastifyRequest,
-  status: number,
-): void {
-  // A relayed request is recorded by the replica that knows the client.
-  if (headers[RELAYED] !== undefined || status >= 500) return
-  if (status < 400 || status === 409) {
-    recorder.recordValidLeaseRequest()
-    return
-  }
-  const from = clients.of(raw)
-  const cause = status === 403 ? 'forbidden' : 'invalid'
-  recorder.recordRefusedLeaseRequest(cause, from)
-  // Any valid request ends that streak, so a job that runs seldom would not be listed.
-  const request = { reason: REFUSED[cause], method: raw.method, sender: from.client ?? from.remote }
-  recorder.recordInvalid(request, undefined)
-}
-
 /** Maps an error to a problem response. */
-export function fail(request: FastifyRequest, reply: FastifyReply, error: FastifyError, log: Log) {
+export function fail(
+  request: FastifyRequest,
+  reply: FastifyReply,
+  error: FastifyError,
+  events: LeaseApiEvents,
+) {
   if (error instanceof StoreError) return refuse(request, reply, 'lease-unavailable')
   const { statusCode: status = 500 } = error
   if (status >= 400 && status < 500) {
@@ -110,7 +43,7 @@ export function fail(request: FastifyRequest, reply: FastifyReply, error: Fastif
     const detail = `${status === 415 ? SEND_JSON : error.message}.`
     return refuse(request, reply, 'lease-request', { status, detail })
   }
-  logFailure(log, 'lease_failed', error, 'the lease service failed unexpectedly')
+  events.failed(error)
   return refuse(request, reply, 'lease-unavailable', { status: 500, detail: 'See the log.' })
 }
 

@@ -9,14 +9,7 @@ import type { LeaseEndpointDependencies, LeaseEndpointSettings } from './depende
 import { atLeader } from './leader.ts'
 import { acquire, lookUp, release, renew, type ByLease, type ByScope } from './operations.ts'
 import { RELAYED } from './relay.ts'
-import {
-  fail,
-  recordAcquire,
-  refuse,
-  refuseForbidden,
-  refuseLate,
-  reportRefusal,
-} from './responses.ts'
+import { fail, refuse, refuseForbidden, refuseLate } from './responses.ts'
 import { ACQUIRE, LOOK_UP, RELEASE, RENEW, scopeOf, type AcquireBody } from './schemas.ts'
 import { quoteDurations } from './terms.ts'
 import { WaitingClients } from './waiting-clients.ts'
@@ -33,7 +26,7 @@ export async function createLeaseRoutes(
   dependencies: LeaseEndpointDependencies,
   settings: () => LeaseEndpointSettings,
 ): Promise<LeaseRoutes> {
-  const { log } = dependencies
+  const { log, events } = dependencies
   const { prefix } = settings()
   const waiting = new WaitingClients(dependencies)
   const ids = new WeakMap<IncomingMessage, string>()
@@ -51,12 +44,12 @@ export async function createLeaseRoutes(
     // Reject invalid input instead of correcting it silently.
     ajv: { customOptions: { removeAdditional: false, coerceTypes: false, useDefaults: false } },
     schemaErrorFormatter: schemaError,
-    frameworkErrors: (error, request, reply) => void fail(request, reply, error, log),
+    frameworkErrors: (error, request, reply) => void fail(request, reply, error, events),
   })
-  app.setErrorHandler<FastifyError>((error, request, reply) => fail(request, reply, error, log))
+  app.setErrorHandler<FastifyError>((error, request, reply) => fail(request, reply, error, events))
   app.setNotFoundHandler((request, reply) =>
     isPreflight(request.raw)
-      ? refuseForbidden(dependencies, request, reply, { detail: UNLISTED_ORIGIN })
+      ? refuseForbidden(events, request, reply, { detail: UNLISTED_ORIGIN })
       : refuse(request, reply, 'lease-request', {
           status: 404,
           detail: `The lease service has POST and GET ${prefix}/leases, POST ${prefix}/leases/{lease}/renew and DELETE ${prefix}/leases/{lease}.`,
@@ -68,11 +61,10 @@ export async function createLeaseRoutes(
     done()
   })
   app.addHook('onResponse', (request, reply, done) => {
-    if (request.routeOptions.schema === ACQUIRE)
-      recordAcquire(dependencies, request, reply.statusCode)
+    if (request.routeOptions.schema === ACQUIRE) events.acquireEnded(request, reply.statusCode)
     // A declined request goes to the next leader, so its client is not refused.
     if (reply.statusCode >= 400 && !reply.hasHeader(RELAYED))
-      reportRefusal(dependencies, request, reply.statusCode)
+      events.refused(request, reply.statusCode)
     done()
   })
   acceptJson(app, log)
@@ -84,7 +76,7 @@ export async function createLeaseRoutes(
     if (request.is404) return
     const denial = await denialOf(dependencies, settings(), request)
     if (denial === undefined) return
-    await refuseForbidden(dependencies, request, reply, denial)
+    await refuseForbidden(events, request, reply, denial)
     // The operation must not run here, even if the response could not be sent.
     reply.hijack()
   })

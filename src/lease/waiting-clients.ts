@@ -7,7 +7,6 @@
  * only the leader sees them all.
  */
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import type { NewEvent } from '../telemetry/history/history.ts'
 import type { LeaseEndpointDependencies } from './dependencies.ts'
 import { haveSameRetryTag, newLeaseId } from './id.ts'
 import type { AcquireBody } from './schemas.ts'
@@ -31,7 +30,7 @@ export class WaitingClients {
 
   /** Call it at the leader, before a request for a lease is decided. Rejects with a `StoreError`. */
   async watch(request: FastifyRequest<{ Body: AcquireBody }>, reply: FastifyReply): Promise<void> {
-    const { leases, scopes, clients, relay } = this.#dependencies
+    const { leases, scopes, clients, relay, events } = this.#dependencies
     const { body, raw } = request
     if (!mayAskAgain(body)) return
     const holder = (await relay?.holderOf(request)) ?? clients.holder(raw, body.holder ?? undefined)
@@ -45,22 +44,18 @@ export class WaitingClients {
       if (!leases.isLeading) return
       const hasLeft = !reply.raw.headersSent && leases.find(scope) !== undefined
       if (!hasLeft && reply.statusCode !== 409) return
-      const refusal: NewEvent = {
-        event: 'lease_refused',
-        scope,
-        holder,
-        result: hasLeft ? 'left' : undefined,
-      }
-      this.#recordLater(key, refusal, () => this.#hasReplay(scope, body.retrySecret))
+      this.#reportLater(key, () => {
+        if (!this.#hasReplay(scope, body.retrySecret)) events.gaveUp(scope, holder, hasLeft)
+      })
     })
   }
 
-  #recordLater(key: string, refusal: NewEvent, isOutdated: () => boolean): void {
+  #reportLater(key: string, report: () => void): void {
     const timers = this.#pending.get(key) ?? new Set()
     const timer = setTimeout(() => {
       timers.delete(timer)
       if (timers.size === 0) this.#pending.delete(key)
-      if (!isOutdated()) this.#dependencies.history.note(refusal)
+      report()
     }, NEXT_REQUEST_MS)
     this.#pending.set(key, timers.add(timer.unref()))
   }

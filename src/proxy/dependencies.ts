@@ -6,8 +6,10 @@ import type { ScopeRenames } from '../fence/scope-renames.ts'
 import type { Seals } from '../fence/seal.ts'
 import type { SettleTime } from '../fence/settle-time.ts'
 import type { Clients } from '../http/client.ts'
+import type { WriteEvent } from '../telemetry/write-event.ts'
 import type { OpenObserved } from './open-observed.ts'
-import type { Report } from './report.ts'
+import type { ProxyEvents } from './events.ts'
+import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
 import type { Unfenced } from './unfenced.ts'
 import type { SpoolSpace } from './upstream/spool.ts'
@@ -34,5 +36,7 @@ export interface WriteDependencies extends Fencing {
   readonly unfenced: Unfenced
   readonly openObserved: OpenObserved
   readonly spoolSpace: SpoolSpace
-  readonly report: Report
+  readonly events: ProxyEvents
+  /** Sends the proxy's own response to a write, if it gets one. A second call changes nothing. */
+  readonly respond: (request: Request, event: WriteEvent) => void
 }

@@ -9,14 +9,9 @@ import { drop } from '../http/net/drop.ts'
 import { pauseAccepting } from '../http/net/pause.ts'
 import type { Proxy } from './proxy.ts'
 import { REPLICA, contextForReplicas } from '../http/net/replica-tls.ts'
-import {
-  refuseUnparsed,
-  reportHandshake,
-  reportUnparsed,
-  type ListenerTelemetry,
-} from './client-errors.ts'
+import { refuseUnparsed } from './client-errors.ts'
 import { ClientConnection, TOO_MANY_PIPELINED, closeOverdue } from './connection.ts'
-import { recordInvalid } from './report/records.ts'
+import type { ListenerEvents } from './events.ts'
 
 export interface ListenerLimits {
   readonly clientTimeoutMs: number
@@ -62,7 +57,7 @@ const OVERDUE_POLL_MS = 500
  */
 export function createListener(
   proxy: Pick<Proxy, 'handle'>,
-  telemetry: ListenerTelemetry,
+  events: ListenerEvents,
   limits: ListenerLimits,
   tls: ServerTls | undefined,
 ): Listener {
@@ -157,8 +152,7 @@ export function createListener(
       return
     }
     if (res.socket === null && !connection.mayPipeline(res)) {
-      reportUnparsed(telemetry, req.socket, TOO_MANY_PIPELINED)
-      recordInvalid(telemetry, req, TOO_MANY_PIPELINED.detail)
+      events.pipelineTooLong(req, TOO_MANY_PIPELINED)
       req.socket.destroy()
       return
     }
@@ -204,9 +198,9 @@ export function createListener(
   server.on('clientError', (error: NodeJS.ErrnoException, socket) => {
     const connection = connections.get(socket)
     if (connection === undefined) {
-      reportHandshake(telemetry, error, socket)
+      events.handshakeFailed(socket, error)
       socket.destroy()
-    } else refuseUnparsed(telemetry, connection, error)
+    } else refuseUnparsed(events, connection, error)
   })
 
   const withOutput = () =>

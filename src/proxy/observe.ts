@@ -19,7 +19,7 @@ export async function observeWrite(
   request: Request,
   plan: Compare,
 ): Promise<Forwarded | undefined> {
-  const { fence, report, unfenced, openObserved } = deps
+  const { fence, events, unfenced, openObserved } = deps
   const { path, claims, rules, route } = plan
   const traffic = unfencedTraffic(request)
   const unauthorized = authorize(settings, deps.clients, request, claims)
@@ -36,7 +36,7 @@ export async function observeWrite(
     })
   }
 
-  const parts = partsOf(plan, report, request)
+  const parts = partsOf(plan, deps.clients, request)
   const [write] = parts
   const pending = decide(deps, settings, request, plan, parts)
   const isAccepted = Promise.resolve(pending).then((decision) => decision === 'accepted')
@@ -50,13 +50,13 @@ export async function observeWrite(
       traffic,
       write,
       result: known,
-      progress: report,
+      progress: events,
     })
     .finally(() => open.forEach((observed) => openObserved.delete(observed)))
   const endedAs = (decision: Decided) =>
     forwarded('observed', route.label, write, decision, outcome, upstreamMs)
   // The client must not wait for the store. Its error response is the same for every decision.
-  if (outcome.kind !== 'responded') report.respond(request, endedAs('skipped'))
+  if (outcome.kind !== 'responded') deps.respond(request, endedAs('skipped'))
   const [decision] = await Promise.all([pending, overlaps])
   if (decision === 'accepted' && outcome.kind === 'unsent') await fence.giveBack(write)
   return endedAs(decision)
@@ -70,14 +70,14 @@ function decide(
   plan: Compare,
   parts: Parts,
 ): Decided | Promise<Decided> {
-  const { fence, report } = deps
+  const { fence, events } = deps
   const { claims, route, path } = plan
   const conclude = (rejected: Rejected | Rejected<TokenRejection> | 'skipped' | undefined) => {
     if (rejected === 'skipped') return rejected
     if (rejected === undefined || rejected.reason.verdict === 'left') return 'accepted'
     const { write, reason } = rejected
     const decision = rejected.reason.verdict
-    report.unenforced(request, settings, {
+    events.unenforced(request, settings, {
       kind: 'observed',
       route: write.route,
       write,
@@ -100,7 +100,7 @@ function decide(
 
 /** Enforcing would have held the newer write back. If either would be refused, that is reported instead. */
 async function reportOverlaps(
-  { report }: WriteDependencies,
+  { events }: WriteDependencies,
   settings: ProxySettings,
   isNewerAccepted: Promise<boolean>,
   older: readonly Observed[],
@@ -109,6 +109,6 @@ async function reportOverlaps(
   for (const observed of older) {
     if (!(await observed.isAccepted) || observed.write.isOverlapped) continue
     observed.write.isOverlapped = true
-    report.overlapped(observed.request, settings, observed.write)
+    events.overlapped(observed.request, settings, observed.write)
   }
 }

@@ -1,16 +1,18 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { WaitGroup } from '../base/wait-group.ts'
 import { preflightHeaders } from '../http/cors.ts'
-import type { Endpoint } from '../http/endpoint.ts'
+import type { Endpoint, EndpointReport } from '../http/endpoint.ts'
 import { drop } from '../http/net/drop.ts'
-import { STOPPING_HEADER } from '../http/problems.ts'
+import { STOPPING_HEADER, fail, type Problem, type ResponseDetails } from '../http/problems.ts'
 import { refused, type WriteEvent } from '../telemetry/write-event.ts'
 import type { Fencing, WriteDependencies } from './dependencies.ts'
 import type { Upstream } from './forward.ts'
 import { observeWrite } from './observe.ts'
 import { OpenObserved } from './open-observed.ts'
 import { UNROUTED, type Plan } from './plan.ts'
-import type { Report } from './report.ts'
+import type { ProxyEvents } from './events.ts'
+import { refusalOf, type RefusalReport } from './report/refusal.ts'
+import { respondToWrite } from './report/response.ts'
 import { isOptionsForProxy, readRequest, type Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
 import { Stop, type StopLimits } from './stop.ts'
@@ -26,7 +28,7 @@ import { handleWrite } from './write.ts'
 export class Proxy {
   readonly #settings: () => ProxySettings
   readonly #endpoints: readonly Endpoint[]
-  readonly #report: Report
+  readonly #events: ProxyEvents
   readonly #unfenced: Unfenced
   readonly #forWrites: WriteDependencies
   readonly #readAhead = new ReadAhead()
@@ -39,19 +41,20 @@ export class Proxy {
     settings: () => ProxySettings,
     fencing: Fencing,
     endpoints: readonly Endpoint[],
-    report: Report,
+    events: ProxyEvents,
   ) {
     this.#settings = settings
     this.#endpoints = endpoints
-    this.#report = report
-    this.#unfenced = new Unfenced(report)
+    this.#events = events
+    this.#unfenced = new Unfenced(events)
     this.#forWrites = {
       ...fencing,
       currentSettings: settings,
       unfenced: this.#unfenced,
       openObserved: new OpenObserved(),
       spoolSpace: new SpoolSpace(settings().config.data),
-      report,
+      events,
+      respond: (request, event) => void this.#respond(request, event),
     }
   }
 
@@ -62,20 +65,21 @@ export class Proxy {
   async handle(req: IncomingMessage, res: ServerResponse, upgradeHead?: Buffer): Promise<void> {
     this.#requests.add()
     try {
-      this.#report.received(req)
+      // Node forgets the client's identity when the connection closes.
+      this.#forWrites.clients.peerOf(req.socket)
       // Pipelined requests are handled one after the other, because they may depend on each other.
       if (res.socket === null && !(await isNext(req, res))) return
-      this.#report.begin(req)
+      this.#events.begin(req)
       this.#settings().cors?.inspect(req, res)
       const request = readRequest(req, res, upgradeHead, this.#readAhead)
-      this.#report.identified(req, 'problem' in request ? request.details.requestId : request.id)
-      if ('problem' in request) this.#report.reject(req, res, request.problem, request.details)
+      this.#events.identified(req, 'problem' in request ? request.details.requestId : request.id)
+      if ('problem' in request) this.#reject(req, res, request.problem, request.details)
       else await this.#dispatch(request)
     } catch (error) {
-      this.#report.failed(error)
+      this.#events.failed(error)
       drop(req.socket)
     } finally {
-      this.#report.end(req, res)
+      this.#events.end(req, res)
       this.#requests.done()
     }
   }
@@ -91,7 +95,7 @@ export class Proxy {
 
   /** From now on, the returned stop decides which new requests for the upstream are refused. */
   stop(limits: StopLimits | undefined): Stop {
-    this.#report.stop()
+    this.#events.stopping()
     this.#stop = new Stop(() => this.#upstreams, limits)
     return this.#stop
   }
@@ -138,10 +142,10 @@ export class Proxy {
       const stopping = this.#stop === undefined ? [] : STOPPING_HEADER
       request.res.writeHead(204, ['X-Request-Id', request.id, ...stopping, ...(preflight ?? [])])
       request.res.end()
-      this.#report.count(request.req, UNROUTED, 'answered')
+      this.#events.served(request.req, 'answered')
       return
     }
-    if (endpoint !== undefined) return endpoint.handle(request, this.#report.forEndpoint(request))
+    if (endpoint !== undefined) return endpoint.handle(request, this.#forEndpoint(request))
     for (;;) {
       const settings = this.#settings()
       const plan = settings.planner.plan(request)
@@ -149,7 +153,9 @@ export class Proxy {
       try {
         const event = await this.#follow(request, settings, plan)
         if (event === 'replan') continue
-        if (event !== undefined) this.#report.writeEnded(request, settings, plan, event)
+        if (event === undefined) return
+        const refusal = this.#respond(request, event)
+        this.#events.writeEnded(request, settings, plan, event, refusal)
         return
       } finally {
         settings.upstream.requests.done()
@@ -182,11 +188,37 @@ export class Proxy {
     }
   }
 
+  /** Sends the proxy's own response to a write, such as the 409 for a stale token. */
+  #respond(request: Request, event: WriteEvent): RefusalReport | undefined {
+    const refusal = refusalOf(request, event)
+    const { legacy } = this.#settings().config
+    respondToWrite(request, event, refusal, legacy, this.#stop !== undefined)
+    return refusal
+  }
+
+  /** Refuses a request before the fence. */
+  #reject(
+    req: IncomingMessage,
+    res: ServerResponse,
+    problem: Problem,
+    details: ResponseDetails,
+  ): void {
+    fail(req, res, problem, details)
+    this.#events.rejected(req, problem, details)
+  }
+
+  #forEndpoint({ req, res, id }: Request): EndpointReport {
+    return {
+      count: (result) => this.#events.served(req, result),
+      reject: (problem) => this.#reject(req, res, problem, { requestId: id }),
+    }
+  }
+
   #refuseForStop({ req, res, id, upload }: Request, plan: Plan): WriteEvent | undefined {
     res.shouldKeepAlive = false
     if (isWrite(plan)) return refused(UNROUTED.route, UNROUTED, 'unavailable')
     upload?.destroy()
-    this.#report.reject(req, res, 'stopping', { requestId: id })
+    this.#reject(req, res, 'stopping', { requestId: id })
     return undefined
   }
 }

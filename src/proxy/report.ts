@@ -1,60 +1,60 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Outcome } from '../base/outcome.ts'
-import type { Sender, WriteInfo } from '../base/sender.ts'
+import type { WriteInfo } from '../base/sender.ts'
 import type { Write } from '../fence/write.ts'
-import type { EndpointReport } from '../http/endpoint.ts'
-import { fail, titleOf, type Problem, type ResponseDetails } from '../http/problems.ts'
+import { titleOf, type Problem, type ResponseDetails } from '../http/problems.ts'
 import { logFailure } from '../telemetry/failure.ts'
 import { OVERLAPPED } from '../telemetry/records/types.ts'
 import type { Forwarded, Result, Unenforced, WriteEvent } from '../telemetry/write-event.ts'
+import type { ProxyEvents } from './events.ts'
 import { UNROUTED, settleRuleFor, type Plan } from './plan.ts'
-import type { ReportDependencies } from './report/dependencies.ts'
+import type { ReportDependencies, ReportSettings } from './report/dependencies.ts'
 import { noteUnenforced, noteWrite } from './report/history.ts'
 import { logUnenforced, logWrite } from './report/log.ts'
 import { recordIfEndless, recordInvalid, recordWrite } from './report/records.ts'
-import { describeRefusal, refusalOf } from './report/refusal.ts'
-import { respondToRead, respondToWrite } from './report/response.ts'
-import { describeSender } from './report/sender.ts'
+import { describeRefusal, type RefusalReport } from './report/refusal.ts'
 import type { Request } from './request.ts'
-import type { ProxySettings } from './settings.ts'
 import { SettleWarnings } from './settle-warnings.ts'
 
 /** An open write is reported at most once in this time. */
 const PROGRESS_MS = 1_000
 
-/** Reports requests to their clients, the metrics, the log, the history, the records and the trace. */
-export class Report {
+/** Reports requests to the metrics, the log, the history, the records and the trace. */
+export class Report implements ProxyEvents {
   readonly #deps: ReportDependencies
-  readonly #currentSettings: () => ProxySettings
+  readonly #currentSettings: () => ReportSettings
   readonly #settleWarnings: SettleWarnings
   /** How long each open write had taken when it was last reported. */
   readonly #reportedMs = new WeakMap<Request, number>()
   #isStopping = false
 
-  constructor(deps: ReportDependencies, currentSettings: () => ProxySettings) {
+  constructor(deps: ReportDependencies, currentSettings: () => ReportSettings) {
     this.#deps = deps
     this.#currentSettings = currentSettings
     this.#settleWarnings = new SettleWarnings(deps)
   }
 
   /** From now on, `unavailable` is not recorded, because the refusals of a stop say nothing about the next run. */
-  stop(): void {
+  stopping(): void {
     this.#isStopping = true
   }
 
   // The end of a write
 
-  /** Every write ends here, whatever its mode and result are. */
-  writeEnded(request: Request, settings: ProxySettings, plan: Plan, event: WriteEvent): void {
+  writeEnded(
+    request: Request,
+    settings: ReportSettings,
+    plan: Plan,
+    event: WriteEvent,
+    refusal: RefusalReport | undefined,
+  ): void {
     const deps = this.#deps
     const current = this.#currentSettings()
-    const refusal = refusalOf(request, event)
     this.#countWrite(request, event)
     if ('upstreamMs' in event)
       this.#checkSettle(request, current === settings ? plan : current.planner.plan(request), event)
     noteWrite(deps, request, event, refusal)
     logWrite(deps, request, event, refusal)
-    respondToWrite(request, event, refusal, current.config.legacy, this.#isStopping)
     if (!this.#isStopping || event.result !== 'unavailable')
       recordWrite(deps.recorder, request, settings, plan, event)
   }
@@ -62,7 +62,7 @@ export class Report {
   #countWrite({ req }: Request, event: WriteEvent): void {
     const { metrics } = this.#deps
     const { route } = event.write
-    this.count(req, event.write, event.result)
+    this.#count(req, event.write, event.result)
     if (event.kind === 'refused' && event.result === 'stale')
       metrics.staleWrites.inc({ route, mode: 'enforce' })
     else if (event.kind === 'left' && event.at === 'barrier') metrics.abandonedWaits.inc()
@@ -82,7 +82,6 @@ export class Report {
 
   // While a write is open
 
-  /** A part of the response has arrived. Its end may never come, or come only after a crash of the proxy. */
   stillOpen(request: Request, upstreamMs: number): void {
     if (upstreamMs - (this.#reportedMs.get(request) ?? 0) < PROGRESS_MS) return
     this.#reportedMs.set(request, upstreamMs)
@@ -95,7 +94,6 @@ export class Report {
     this.#deps.recorder.recordOpen(request, route, upstreamMs, recording)
   }
 
-  /** A write begins to wait. Call the returned function when the wait is over. */
   waiting(req: IncomingMessage, { route }: Write, where: 'commit' | 'barrier'): () => void {
     const { metrics, tracing } = this.#deps
     const meter = metrics.of(route)
@@ -113,7 +111,7 @@ export class Report {
     this.#deps.metrics.of(route).inFlight += change
   }
 
-  unenforced(request: Request, settings: ProxySettings, unenforced: Unenforced): void {
+  unenforced(request: Request, settings: ReportSettings, unenforced: Unenforced): void {
     const deps = this.#deps
     const { write, decision, explanation } = unenforced
     const refusal = describeRefusal(write, decision, explanation)
@@ -123,8 +121,7 @@ export class Report {
     recordIfEndless(deps.recorder, request, settings, unenforced)
   }
 
-  /** An observed write is still open, and a newer owner's write has begun. */
-  overlapped(request: Request, { recording }: ProxySettings, write: Write): void {
+  overlapped(request: Request, { recording }: ReportSettings, write: Write): void {
     const { history, recorder } = this.#deps
     const { route, scope, token, sender, parts = [write] } = write
     history.note({ event: 'write', route, scope, token, result: OVERLAPPED }, sender)
@@ -133,23 +130,7 @@ export class Report {
       recorder.recordOverlap(request, route, recording)
   }
 
-  /** Sends the response of `writeEnded` ahead of it. */
-  respond(request: Request, event: WriteEvent): void {
-    const { legacy } = this.#currentSettings().config
-    respondToWrite(request, event, refusalOf(request, event), legacy, this.#isStopping)
-  }
-
-  /** See `describeSender`. */
-  senderOf(request: Request): Sender {
-    return describeSender(this.#deps.clients, request)
-  }
-
   // Every request
-
-  /** Records the client's identity, which Node forgets when the connection closes. */
-  received(req: IncomingMessage): void {
-    this.#deps.clients.peerOf(req.socket)
-  }
 
   begin(req: IncomingMessage): void {
     this.#deps.tracing?.begin(req)
@@ -159,10 +140,9 @@ export class Report {
     this.#deps.accessLog.begin(req, requestId)
   }
 
-  /** An exchange with the upstream has ended. `began` is a `performance.now()` time. */
   exchanged(
     { req, id }: Request,
-    { recording }: ProxySettings,
+    { recording }: ReportSettings,
     route: string,
     began: number,
     outcome: Outcome,
@@ -180,11 +160,8 @@ export class Report {
     metrics.of(route).exchanged(code, (performance.now() - began) / 1000)
   }
 
-  /**
-   * Gives a request's result to the metrics, its span and the access log. Besides the results of a write, a request
-   * can be for the `lease` service, `refused` before it has a plan, or `answered` by the proxy, as `OPTIONS *` is.
-   */
-  count(
+  /** Gives a request's result to the metrics, its span and the access log. */
+  #count(
     req: IncomingMessage,
     info: WriteInfo,
     result: Result | 'lease' | 'refused' | 'answered',
@@ -211,32 +188,20 @@ export class Report {
 
   // Requests that are no writes
 
-  readEnded(request: Request, outcome: Outcome): void {
-    this.count(request.req, UNROUTED, 'read')
-    respondToRead(request, outcome)
+  readEnded({ req }: Request): void {
+    this.#count(req, UNROUTED, 'read')
   }
 
-  forEndpoint({ req, res, id }: Request): EndpointReport {
-    const { recorder, clients } = this.#deps
-    return {
-      count: (result) => this.count(req, UNROUTED, result),
-      reject: (problem) => {
-        if (problem === 'leases-off' && req.method === 'POST')
-          recorder.recordRefusedLeaseRequest(problem, clients.of(req))
-        this.reject(req, res, problem, { requestId: id })
-      },
-    }
+  served(req: IncomingMessage, result: 'lease' | 'answered'): void {
+    this.#count(req, UNROUTED, result)
   }
 
-  /** Rejects a request before the fence. The path is not logged, because it may contain a lease id. */
-  reject(
-    req: IncomingMessage,
-    res: ServerResponse,
-    problem: Problem,
-    details: ResponseDetails,
-  ): void {
-    const { refusals, clients } = this.#deps
-    this.count(req, UNROUTED, 'refused')
+  /** The path is not logged, because it may contain a lease id. */
+  rejected(req: IncomingMessage, problem: Problem, details: ResponseDetails): void {
+    const { refusals, clients, recorder } = this.#deps
+    if (problem === 'leases-off' && req.method === 'POST')
+      recorder.recordRefusedLeaseRequest(problem, clients.of(req))
+    this.#count(req, UNROUTED, 'refused')
     refusals.warn(
       {
         event: 'request_refused',
@@ -250,6 +215,5 @@ export class Report {
     )
     // A stop says nothing about the next run.
     if (problem !== 'stopping') recordInvalid(this.#deps, req, details.detail ?? titleOf(problem))
-    fail(req, res, problem, details)
   }
 }

@@ -2,7 +2,6 @@ import type { Config } from '../config/config.ts'
 import type { Cors } from '../http/cors.ts'
 import type { Permissions } from '../http/permissions.ts'
 import type { Routes } from '../routing/route.ts'
-import type { RecordSettings } from '../telemetry/records/reclassify.ts'
 import type { Upstream } from './forward.ts'
 import type { Planner } from './plan.ts'
 
@@ -15,5 +14,4 @@ export interface ProxySettings {
   /** Undefined if everybody may own every scope. */
   readonly permissions: Permissions | undefined
   readonly cors: Cors | undefined
-  readonly recording: RecordSettings
 }

@@ -2,19 +2,20 @@ import { outcomeOf } from '../base/outcome.ts'
 import { forwarded, type Forwarded } from '../telemetry/write-event.ts'
 import type { SendOptions } from './forward.ts'
 import { UNROUTED, type Forward, type Plan } from './plan.ts'
-import type { Report } from './report.ts'
+import type { ProxyEvents } from './events.ts'
+import { respondToRead } from './report/response.ts'
 import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
 import type { Exchange } from './upstream/exchange.ts'
 
 /** Forwards the requests that skip the barrier: reads, and writes that the configuration lets pass. */
 export class Unfenced {
-  readonly #report: Report
+  readonly #events: ProxyEvents
   /** Open exchanges that the settings after a reload might fence. */
   readonly #open = new Map<Exchange, { request: Request; timer?: NodeJS.Timeout | undefined }>()
 
-  constructor(report: Report) {
-    this.#report = report
+  constructor(events: ProxyEvents) {
+    this.#events = events
   }
 
   /** Resolves to the end of a write, and to undefined for a read. */
@@ -27,15 +28,16 @@ export class Unfenced {
     if (write === undefined) {
       const began = performance.now()
       const outcome = outcomeOf(await settings.upstream.send(request, path, plan).ended)
-      this.#report.exchanged(request, settings, UNROUTED.route, began, outcome)
-      this.#report.readEnded(request, outcome)
+      this.#events.exchanged(request, settings, UNROUTED.route, began, outcome)
+      respondToRead(request, outcome)
+      this.#events.readEnded(request)
       return undefined
     }
     const { route } = write
     const kind = plan.isExempt === true ? 'passed' : 'observed'
     if (result !== undefined)
-      this.#report.unenforced(request, settings, { kind, route, write, decision: result })
-    const options = result === undefined ? plan : { traffic, write, result, progress: this.#report }
+      this.#events.unenforced(request, settings, { kind, route, write, decision: result })
+    const options = result === undefined ? plan : { traffic, write, result, progress: this.#events }
     const { outcome, upstreamMs } = await this.write(request, settings, route, path, options)
     return forwarded(kind, route, write, result ?? 'read', outcome, upstreamMs)
   }
@@ -55,7 +57,7 @@ export class Unfenced {
     clearTimeout(this.#open.get(exchange)?.timer)
     this.#open.delete(exchange)
     const outcome = outcomeOf(facts)
-    this.#report.exchanged(request, settings, route, began, outcome)
+    this.#events.exchanged(request, settings, route, began, outcome)
     return { outcome, upstreamMs: facts.upstreamMs }
   }
 

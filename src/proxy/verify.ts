@@ -5,9 +5,10 @@ import { whenAll, type Parts, type Rejected } from '../fence/admission.ts'
 import type { MarkLookup } from '../fence/mark-lookup.ts'
 import type { Seals, TokenRejection } from '../fence/seal.ts'
 import { Write } from '../fence/write.ts'
+import type { Clients } from '../http/client.ts'
 import type { Claims } from './claims.ts'
 import type { Compare } from './plan.ts'
-import type { Report } from './report.ts'
+import { describeSender } from './report/sender.ts'
 import type { Request } from './request.ts'
 
 type Verified = Rejected<TokenRejection> | undefined
@@ -20,8 +21,8 @@ interface Verifier {
 }
 
 /** The request's write in each of its scopes. */
-export function partsOf({ claims, rules }: Compare, report: Report, request: Request): Parts {
-  const sender = () => report.senderOf(request)
+export function partsOf({ claims, rules }: Compare, clients: Clients, request: Request): Parts {
+  const sender = () => describeSender(clients, request)
   const once = rules.repeat === 'once'
   return claims.map(({ scope, token, route }) => new Write(scope, token, route, once, sender)) as [
     Write,

@@ -25,7 +25,7 @@ export async function handleWrite(
   request: Request,
   plan: Compare,
 ): Promise<WriteEvent | 'replan'> {
-  const { fence, barrier, openWrites, report, mayContinue } = deps
+  const { fence, barrier, openWrites, events, mayContinue } = deps
   const { path, claims, rules, labels } = plan
   const route = plan.route.label
 
@@ -35,7 +35,7 @@ export async function handleWrite(
     const { scope, token } = unauthorized.claim
     return refused(route, { route, scope, token }, unauthorized.result, unauthorized)
   }
-  const parts = partsOf(plan, report, request)
+  const parts = partsOf(plan, deps.clients, request)
   const admission = new Admission(fence, barrier, parts, {
     routes: labels,
     settle: rules.settle,
@@ -82,7 +82,7 @@ export async function handleWrite(
     //    last check confirms that the write is in order.
     let facts = admission.isOvertaken ? OVERTAKEN : FAILED
     const sentAt = performance.now()
-    report.inFlight(write, 1)
+    events.inFlight(write, 1)
     try {
       if (facts !== OVERTAKEN) {
         const exchange = settings.upstream.send(request, path, {
@@ -91,7 +91,7 @@ export async function handleWrite(
           result: 'accepted',
           mayContinue,
           lastCheck: admission,
-          progress: report,
+          progress: events,
           upload: withBuffer(request, rules.buffer, deps.spoolSpace, settings.config),
         })
         admission.send(exchange, sentAt)
@@ -101,10 +101,10 @@ export async function handleWrite(
       // 6. Leave the barrier. Newer owners keep waiting if the upstream may still be working.
       settleMs = settleMsAfter(facts, admission.settle, performance.now())
       admission.end(settleMs)
-      report.inFlight(write, -1)
+      events.inFlight(write, -1)
     }
     const outcome = outcomeOf(facts)
-    if (facts !== OVERTAKEN) report.exchanged(request, settings, write.route, sentAt, outcome)
+    if (facts !== OVERTAKEN) events.exchanged(request, settings, write.route, sentAt, outcome)
     if (facts.sent === 'nothing') await fence.giveBack(write)
     if (admission.outOfOrder !== undefined)
       return refused(
@@ -127,7 +127,7 @@ const FAILED: Facts = { sent: 'part', endedBy: 'upstream' }
 
 /** Awaits a step, and watches the client meanwhile. If it disconnects, the write is never sent. */
 async function wait<T>(
-  { report }: WriteDependencies,
+  { events }: WriteDependencies,
   request: Request,
   admission: Admission,
   where: 'commit' | 'barrier',
@@ -139,7 +139,7 @@ async function wait<T>(
   const stopWatching = onDisconnect(req.socket, abandon, request.isNew)
   request.isNew = false
   if (upload !== undefined) upload.waits = true
-  const endWait = report.waiting(req, admission.parts[0], where)
+  const endWait = events.waiting(req, admission.parts[0], where)
   try {
     return await step
   } finally {

@@ -29,10 +29,12 @@ import { isNamed, whenNamed } from '../lease/names.ts'
 import { Pruner } from '../lease/pruner.ts'
 import { Relay } from '../lease/relay.ts'
 import { reportLeases } from '../lease/report.ts'
+import { reportLeaseApi } from '../lease/api-report.ts'
 import { createListener } from '../proxy/listener.ts'
 import { Proxy } from '../proxy/proxy.ts'
 import { Report } from '../proxy/report.ts'
 import type { ReportDependencies } from '../proxy/report/dependencies.ts'
+import { reportListener } from '../proxy/report/listener.ts'
 import { describeSender } from '../proxy/report/sender.ts'
 import type { Request } from '../proxy/request.ts'
 import { reportFencing } from '../routing/fencing-settings.ts'
@@ -168,7 +170,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const report = new Report(telemetry, () => settings.current)
   const proxy = new Proxy(() => settings.current, fencing, endpoints, report)
   const listeners = addresses.data.map((address) => ({
-    ...createListener(proxy, telemetry, config, certificates.port),
+    ...createListener(proxy, reportListener(telemetry), config, certificates.port),
     address,
   }))
   return {
@@ -232,7 +234,7 @@ function createCore(settings: Settings, store: Store, build: Builders, telemetry
 
 function createLeasing(core: Core, atStart: LeaseEndpointSettings, telemetry: Telemetry) {
   const { settings, clock, replica, barrier, fence, seals, scopes } = core
-  const events = reportLeases(telemetry.metrics, telemetry.log, telemetry.history)
+  const leaseEvents = reportLeases(telemetry.metrics, telemetry.log, telemetry.history)
   const keepsNames = (route: string, digest: string) => {
     const { announced, equivalentNames } = settings.current
     return digest === announced.names[route] || digest === equivalentNames[route]
@@ -244,12 +246,23 @@ function createLeasing(core: Core, atStart: LeaseEndpointSettings, telemetry: Te
     replica,
     () => settings.current.leaseLimits,
     clock,
-    events,
+    leaseEvents,
     (scope) => isNamed(naming, scope),
   )
-  const relay = core.isShared ? new Relay(replica, telemetry.refusals, seals) : undefined
+  const events = reportLeaseApi({ ...telemetry, scopes })
+  const { clients, log } = telemetry
+  const relay = core.isShared ? new Relay(replica, events, seals) : undefined
   const endpoint = createLeaseEndpoint(
-    { ...telemetry, leases, scopes, whenNamed: (scope) => whenNamed(naming, scope), seals, relay },
+    {
+      clients,
+      log,
+      events,
+      leases,
+      scopes,
+      whenNamed: (scope) => whenNamed(naming, scope),
+      seals,
+      relay,
+    },
     () => settings.current.leaseEndpoint ?? atStart,
   )
   return { leases, relay, endpoint }

@@ -9,7 +9,7 @@ import type { LeaseEndpointSettings } from '../lease/dependencies.ts'
 import type { Limits } from '../lease/lease.ts'
 import { Upstream } from '../proxy/forward.ts'
 import { Planner } from '../proxy/plan.ts'
-import type { ProxySettings } from '../proxy/settings.ts'
+import type { ReportSettings } from '../proxy/report/dependencies.ts'
 import { tokenHeaderOf } from '../proxy/token-header.ts'
 import { Pins } from '../proxy/upstream/http1/pins.ts'
 import { createTunnel } from '../proxy/upstream/http1/tunnel.ts'
@@ -36,7 +36,7 @@ const IDLE_MS = { shared: 10_000, alone: 60_000 }
 const WARM = { ms: 300_000, scopes: 20_000 }
 
 /** Everything that a reload or a renewed certificate can change. */
-export interface Snapshot extends ProxySettings {
+export interface Snapshot extends ReportSettings {
   readonly routes: Routes
   readonly certificates: Certificates
   readonly fence: FenceSettings

@@ -11,6 +11,7 @@ import type { End } from '../../src/lease/lease.ts'
 import { Leases, type LeaseEvents } from '../../src/lease/leases.ts'
 import type { Endpoint } from '../../src/http/endpoint.ts'
 import { RequestHeaders } from '../../src/http/headers.ts'
+import { reportLeaseApi } from '../../src/lease/api-report.ts'
 import { createLeaseEndpoint } from '../../src/lease/endpoint.ts'
 import { LeasableScopes } from '../../src/routing/leasable.ts'
 import { Routes } from '../../src/routing/route.ts'
@@ -600,23 +601,22 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
   const seals = new Seals(store, monotonicClock, 1_000)
   const metrics = createMetrics({ ...gauges, leases: undefined })
   const whenNamed = () => Promise.resolve(true)
-  const service = createLeaseEndpoint(
-    {
-      leases,
-      scopes,
-      whenNamed,
-      seals,
-      clients: new Clients(() => []),
-      metrics,
-      log,
-      refusals: new ThrottledLog(log),
-      recorder: {
-        recordValidLeaseRequest: ignore,
-        recordRefusedLeaseRequest: ignore,
-        recordInvalid: ignore,
-      },
-      history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
+  const clients = new Clients(() => [])
+  const events = reportLeaseApi({
+    scopes,
+    clients,
+    metrics,
+    log,
+    refusals: new ThrottledLog(log),
+    recorder: {
+      recordValidLeaseRequest: ignore,
+      recordRefusedLeaseRequest: ignore,
+      recordInvalid: ignore,
     },
+    history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
+  })
+  const service = createLeaseEndpoint(
+    { leases, scopes, whenNamed, seals, clients, log, events },
     () => ({ ...configured(proxy), clientTimeoutMs: 1_000, permissions: undefined, legacy: [] }),
   )
   await replica.start(fence)

@@ -21,7 +21,6 @@ import {
 } from '../../src/lease/relay.ts'
 import { ACQUIRE, LOOK_UP, RELEASE, RENEW } from '../../src/lease/schemas.ts'
 import { StoreError } from '../../src/store/store.ts'
-import type { ThrottledLog } from '../../src/telemetry/throttled-log.ts'
 import { ManualClock } from '../simulation/world.ts'
 import { MemoryStore } from '../store/memory.ts'
 import { Exchange, partial } from './exchange.ts'
@@ -343,7 +342,7 @@ describe('the relay', () => {
     const status = { leaderAddress: address as string | undefined, mayFindLeader: true }
     const replica = partial<Replica>({ status, lookForLeader: () => undefined })
     const seals = new Seals(new MemoryStore(), new ManualClock(), 1_000)
-    const relay = new Relay(replica, partial<ThrottledLog>({ warn: () => undefined }), seals)
+    const relay = new Relay(replica, { leaderUnreachable: () => undefined }, seals)
     t.after(async () => {
       await relay.close()
       server.close().closeAllConnections()

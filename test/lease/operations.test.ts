@@ -145,7 +145,6 @@ describe('the operations', () => {
   async function startLeader(legacy: Legacy[] = [], limits = LIMITS) {
     const service = await new Service(embeddedMemory(), limits).start()
     const state = { hasRoute: true, isNamed: true, key: 'key' }
-    const counter = { inc: () => undefined }
     const dependencies = partial<LeaseEndpointDependencies>({
       leases: service.leases,
       scopes: {
@@ -162,7 +161,7 @@ describe('the operations', () => {
         },
       },
       clients: { holder: (_: unknown, name = 'address') => name },
-      metrics: { leaseTimeouts: counter, leaseRenewals: counter },
+      events: { timedOut: () => undefined, renewalEnded: () => undefined },
     })
     const settings = { ...SETTINGS, legacy }
     return {

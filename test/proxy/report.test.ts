@@ -4,12 +4,15 @@ import type { Legacy } from '../../src/base/legacy.ts'
 import { outcomeOf, type Facts } from '../../src/base/outcome.ts'
 import type { Token } from '../../src/base/token.ts'
 import { Write } from '../../src/fence/write.ts'
+import type { Clients } from '../../src/http/client.ts'
 import type { Refusal } from '../../src/http/problems.ts'
 import type { Plan } from '../../src/proxy/plan.ts'
 import { Report } from '../../src/proxy/report.ts'
-import type { ReportDependencies } from '../../src/proxy/report/dependencies.ts'
+import type { ReportDependencies, ReportSettings } from '../../src/proxy/report/dependencies.ts'
+import { refusalOf } from '../../src/proxy/report/refusal.ts'
+import { respondToWrite } from '../../src/proxy/report/response.ts'
+import { describeSender } from '../../src/proxy/report/sender.ts'
 import type { Request } from '../../src/proxy/request.ts'
-import type { ProxySettings } from '../../src/proxy/settings.ts'
 import { ThrottledLog } from '../../src/telemetry/throttled-log.ts'
 import { resultOf } from '../../src/telemetry/records/result.ts'
 import {
@@ -22,7 +25,7 @@ import {
 import { assertSnapshot } from '../support/snapshot.ts'
 
 const ROUTE = '/jobs/{job}'
-const SETTINGS = {} as ProxySettings
+const SETTINGS = {} as ReportSettings
 const PLAN = { rules: { settle: {} } } as Plan
 const TOKEN = 7n as Token
 const MARK = 9n as Token
@@ -38,6 +41,7 @@ interface Variant {
 interface Staged {
   readonly report: Report
   readonly request: Request
+  readonly legacy: readonly Legacy[]
   /** The first part, which stands for the request. */
   readonly write: Write
   /** The last part. If one token is at fault, it is this one. */
@@ -82,7 +86,7 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
     clients: { of: () => ({ remote: '10.0.0.7' }) },
     tracing: undefined,
   }
-  const settings = { config: { legacy }, planner: { plan: () => PLAN } } as object as ProxySettings
+  const settings = { config: {}, planner: { plan: () => PLAN } } as object as ReportSettings
   const report = new Report(dependencies as ReportDependencies, () => settings)
   const head: Partial<Record<keyof Request, unknown>> = {
     id: 'r1',
@@ -100,10 +104,12 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
   }
   const request = head as Request
   const partIn = (scope: string) =>
-    new Write(scope, TOKEN, ROUTE, once, () => report.senderOf(request))
+    new Write(scope, TOKEN, ROUTE, once, () =>
+      describeSender(dependencies.clients as Clients, request),
+    )
   const parts = scopes.map(partIn) as [Write, ...Write[]]
   if (parts.length > 1) for (const part of parts) part.parts = parts
-  end({ report, request, write: parts[0], last: parts.at(-1) ?? parts[0] })
+  end({ report, request, legacy, write: parts[0], last: parts.at(-1) ?? parts[0] })
   refusals.flush()
   // The order matters only for one destination.
   const destinationOf = (line: string) => line.trim().replace(/ .*/s, '')
@@ -113,8 +119,10 @@ function outputOf(end: (staged: Staged) => void, variant: Variant): string {
 
 type Ends = Record<string, (staged: Staged) => void>
 
-function end({ report, request }: Staged, event: WriteEvent): void {
-  report.writeEnded(request, SETTINGS, PLAN, event)
+function end({ report, request, legacy }: Staged, event: WriteEvent): void {
+  const refusal = refusalOf(request, event)
+  respondToWrite(request, event, refusal, legacy, false)
+  report.writeEnded(request, SETTINGS, PLAN, event, refusal)
 }
 
 const refusedAs = (result: Refusal) => (staged: Staged) =>

@@ -6,7 +6,7 @@ import { parsePresented, Seals } from '../../src/fence/seal.ts'
 import { Write } from '../../src/fence/write.ts'
 import type { Claim, Claims } from '../../src/proxy/claims.ts'
 import type { Compare } from '../../src/proxy/plan.ts'
-import type { Report } from '../../src/proxy/report.ts'
+import type { Clients } from '../../src/http/client.ts'
 import type { Request } from '../../src/proxy/request.ts'
 import { partsOf, verifyThen } from '../../src/proxy/verify.ts'
 import type { Rules } from '../../src/routing/rules.ts'
@@ -78,7 +78,7 @@ test('a write spends its token exactly if its routes have repeat: once', () => {
   const claims: Claims = [{ scope: 'a', token: ONE, route: 'route', seal: undefined }]
   const unused: object = {}
   const isOnce = (repeat: Rules['repeat']) =>
-    partsOf({ claims, rules: { repeat } } as Compare, unused as Report, unused as Request)[0].once
+    partsOf({ claims, rules: { repeat } } as Compare, unused as Clients, unused as Request)[0].once
   assert.deepEqual([isOnce('once'), isOnce('many')], [true, false])
 })
 

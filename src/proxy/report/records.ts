@@ -6,13 +6,12 @@ import type { Recorder } from '../../telemetry/records/recorder.ts'
 import type { Forwarded, Unenforced, WriteEvent } from '../../telemetry/write-event.ts'
 import { unfencedTraffic, type Compare, type Plan } from '../plan.ts'
 import type { Request } from '../request.ts'
-import type { ProxySettings } from '../settings.ts'
-import type { ReportDependencies } from './dependencies.ts'
+import type { ReportDependencies, ReportSettings } from './dependencies.ts'
 
 export function recordWrite(
   recorder: Recorder<Request>,
   request: Request,
-  settings: ProxySettings,
+  settings: ReportSettings,
   plan: Plan,
   event: WriteEvent,
 ): void {
@@ -26,7 +25,7 @@ export function recordWrite(
 export function recordIfEndless(
   recorder: Recorder<Request>,
   request: Request,
-  { recording }: ProxySettings,
+  { recording }: ReportSettings,
   event: Unenforced,
 ): void {
   if (isEndless(request)) recorder.record(request, event, recording)
