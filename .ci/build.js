@@ -7,6 +7,7 @@
  *
  * The tests start hundreds of processes and threads, and each would load hundreds of files. So the threads and the
  * largest dependencies are bundled, as they are in `dist/`. All else is compiled file by file, without a type check.
+ * Source maps are separate files, so that only a process that asks for them reads them.
  */
 import { existsSync, readFileSync, realpathSync, statSync, utimesSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
@@ -61,6 +62,7 @@ const PACKAGES = {
 }
 
 const COMMON = { platform: 'node', target: 'node20.19', logLevel: 'warning' }
+const WITH_SOURCE_MAP = { sourcemap: 'linked', sourcesContent: false }
 
 // Node looks for a package here before it looks in the checkout's `node_modules`.
 const MODULES = 'build/node_modules'
@@ -120,7 +122,7 @@ async function buildTests() {
   }
 
   const modules = files.filter((file) => isModule(file) && (isAnew || isChanged(file)))
-  for (const file of modules) await remove(compiledPath(file))
+  for (const file of modules.map(compiledPath)) await Promise.all([file, `${file}.map`].map(remove))
   await compileModules(modules.filter((file) => file in times))
 
   const inputs = isAnew ? {} : last.inputs
@@ -137,6 +139,7 @@ function isModule(file) {
 async function compileModules(files) {
   if (files.length === 0) return
   const { outputFiles } = await build({
+    ...WITH_SOURCE_MAP,
     entryPoints: files,
     outbase: '.',
     outdir: 'build',
@@ -151,14 +154,15 @@ async function compileModules(files) {
   }
 }
 
-/** The import that fails a test if it starts a process. */
+/** The import that fails a test if it starts a process. It adds no line, so that the source map stays right. */
 function importGuard(file) {
-  return `import "./${path.relative(path.dirname(file), 'build/test/support/no-processes.js')}";\n`
+  return `import "./${path.relative(path.dirname(file), 'build/test/support/no-processes.js')}";`
 }
 
 /** Returns the files that it has read. */
 async function bundleThreads() {
   const { metafile } = await build({
+    ...WITH_SOURCE_MAP,
     entryPoints: THREADS,
     outbase: '.',
     outdir: 'build',

@@ -1,4 +1,7 @@
-/** Builds what has changed, and runs one tier of tests. `files.js` says which tier a file is in. */
+/**
+ * Builds what has changed, and runs one tier of tests. `files.js` says which tier a file is in. In place of a tier,
+ * `coverage` runs the quick and the slow one under c8.
+ */
 import { spawnSync } from 'node:child_process'
 import { availableParallelism } from 'node:os'
 import path from 'node:path'
@@ -23,7 +26,7 @@ const USAGE = `Usage: npm test -- [--watch] [OPTION…] [PATH|WORD…]
   --watch  runs the tests again after each change in src/ or test/
   OPTION   an option of Node's test runner, such as --test-name-pattern=REGEX
 
-npm run test:slow and npm run test:system take the same arguments.`
+npm run test:slow, npm run test:system and npm run coverage take the same arguments.`
 
 const SYSTEM_NOTICE = `The system tests install what they lack:
 - as root, the Debian packages that .ci/debian-packages lists (databases, web servers, Chromium, rclone and others)
@@ -34,10 +37,31 @@ All but the Debian packages go to ${process.env.XDG_CACHE_HOME ?? '~/.cache'}/fe
 const COMMANDS = { quick: 'npm test', slow: 'npm run test:slow', system: 'npm run test:system' }
 
 /** Tests wait for much of their time. A slow test keeps further processes busy. */
-const FILES_PER_CORE = { quick: 3, slow: 2 }
+const FILES_PER_CORE = { quick: 3, slow: 2, coverage: 2 }
 /** A file that takes longer hangs, even on a busy machine. */
 const TIMEOUT_MS = 10 * 60_000
 const WATCH_INTERVAL_MS = 500
+
+const NODE_FLAGS = ['--enable-source-maps']
+
+/** c8 selects among the compiled files, and reports their sources. In a bundle, code that was left out would count as run. */
+const C8 = [
+  'node_modules/c8/bin/c8.js',
+  '--all',
+  '--src=build/src',
+  '--include=build/src/**/*.js',
+  '--exclude=build/src/page/**',
+  '--exclude=build/src/**/worker.js',
+  '--merge-async',
+  '--reporter=text',
+  '--reporter=html',
+  '--reports-dir=build/coverage',
+]
+
+/** Otherwise each program that a test starts would write megabytes of coverage, which the report leaves out. */
+const ONLY_OWN_PROCESS = `--import=data:text/javascript,${encodeURIComponent(
+  "if (!process.execArgv.includes('--test')) delete process.env.NODE_V8_COVERAGE",
+)}`
 
 // npm runs its scripts in the root of the checkout, but the user's paths are relative to the shell's folder.
 const shellFolder = process.env.INIT_CWD ?? process.cwd()
@@ -46,7 +70,8 @@ process.chdir(fileURLToPath(new URL('..', import.meta.url)))
 const [tier, ...args] = process.argv.slice(2)
 const filters = args.filter((arg) => !arg.startsWith('-'))
 const options = args.filter((arg) => arg.startsWith('-') && arg !== '--watch')
-if (!(tier in COMMANDS) || options.includes('--help')) refuse(USAGE)
+const isCoverage = tier === 'coverage'
+if (!(tier in COMMANDS || isCoverage) || options.includes('--help')) refuse(USAGE)
 if (!/^\d+$/.test(process.env.TEST_SEED ?? '1')) refuse('TEST_SEED must be a whole number.')
 
 if (args.includes('--watch')) await watch()
@@ -78,6 +103,7 @@ function selectFiles() {
 }
 
 function isInTier(file) {
+  if (isCoverage) return tierOf(file) !== 'system'
   return tierOf(file) === tier || (tier === 'system' && isAlsoOnNewestNode(file))
 }
 
@@ -99,6 +125,8 @@ async function runNodeTests(files) {
   const runner = ['--test', `--test-concurrency=${concurrency}`, `--test-timeout=${TIMEOUT_MS}`]
   const hasReporter = options.some((option) => option.startsWith('--test-reporter='))
   const nodeArgs = [
+    ...(isCoverage ? [...C8, process.execPath, ONLY_OWN_PROCESS] : []),
+    ...NODE_FLAGS,
     // A single file runs itself, which saves a process.
     ...(files.length === 1 ? [] : runner),
     ...(hasReporter ? [] : ['--test-reporter=spec']),
@@ -122,7 +150,7 @@ async function runSystemTests(files) {
   const job = (file, node, name) => ({
     file,
     name,
-    command: [node, '--test-reporter=spec', ...options, '--', compiledPath(file)],
+    command: [node, ...NODE_FLAGS, '--test-reporter=spec', ...options, '--', compiledPath(file)],
   })
   return runJobs(
     files.flatMap((file) => {
