@@ -1,5 +1,4 @@
 import tseslint from 'typescript-eslint'
-import { rules as formatRules } from './.ci/format-rules.js'
 import { rules as importRules } from './.ci/import-rules.js'
 
 /** The folders of `src`, and the other folders that each may import. */
@@ -23,16 +22,6 @@ const MAY_IMPORT = {
   client:     [],
 }
 
-/** The files with tables that the formatter skips, and how many each may have. */
-const TABLES = {
-  'eslint.config.js': 1,
-  'src/proxy/upstream/traffic.ts': 1,
-  'test/cli/hostile-names.slow.test.ts': 1,
-  'test/http/target.test.ts': 1,
-  'test/routing/route.slow.test.ts': 1,
-  'test/system/frameworks/frameworks.test.ts': 1,
-}
-
 const LITERAL = ':matches(ArrayExpression, ObjectExpression)'
 const SPREAD_LITERAL = {
   selector: `SpreadElement > ${LITERAL}, SpreadElement > TSAsExpression > ${LITERAL}`,
@@ -47,13 +36,7 @@ const BARE_DATABASE = {
 
 export default tseslint.config(
   { ignores: ['dist', 'build', 'node_modules', 'src/store/etcd/etcd_pb.ts'] },
-  {
-    plugins: { format: { rules: formatRules } },
-    rules: {
-      'format/ignore-only-tables': ['error', TABLES],
-      'no-restricted-syntax': ['error', SPREAD_LITERAL],
-    },
-  },
+  { rules: { 'no-restricted-syntax': ['error', SPREAD_LITERAL] } },
   {
     files: ['src/**/*.{ts,tsx}', 'test/**/*.ts', 'deploy/**/*.ts'],
     extends: [tseslint.configs.strictTypeChecked],

@@ -15,8 +15,7 @@ import type {
 
 /**
  * A forwarder over http-proxy 1.18.1, to replace src/proxy/upstream/http1/forward.ts. It is what a careful
- * author could write with the events of that package. Tests that pass with the real forwarder must
- * fail with this one.
+ * author could write with the events of that package. The torture test must catch a proxy that uses it.
  */
 export function createKnownBad(settings: ForwardSettings): Forwarder {
   const agent = new Agent({ keepAlive: true, maxSockets: settings.maxConnections })

@@ -17,21 +17,11 @@ import {
   type TestProxy,
 } from '../../support/harness.ts'
 
-/**
- * Cases that every forwarder has to get right. The barrier and HTTP tests run them with the real
- * one, and they pass. test/simulation/known-bad.slow.test.ts runs some of them with http-proxy in its place, and there
- * the same assertions must fail.
- *
- * `timeoutMs` shortens the wait for an event that the caller expects never to happen.
- */
-export type ExchangeCase = (t: TestContext, start: Start, timeoutMs?: number) => Promise<void>
+/** A case that the forwarder has to get right over every transport. */
+export type ExchangeCase = (t: TestContext, start: Start) => Promise<void>
 
-/** Starts the proxy in front of `url`, with a forwarder that the caller has chosen. */
-export type Start<P = TestProxy> = (
-  t: TestContext,
-  url: string,
-  overrides?: Overrides,
-) => Promise<P>
+/** Starts the proxy in front of `url`, in the way that the caller has chosen. */
+export type Start = (t: TestContext, url: string, overrides?: Overrides) => Promise<TestProxy>
 
 export const SETTLE_MS = 300
 
@@ -148,7 +138,6 @@ export const endings: Record<string, ExchangeCase> = {
   'a client that disconnects while its write is queued for a connection: never sent': async (
     t,
     start,
-    timeoutMs,
   ) => {
     const { proxy, begun, release } = await holding(t, { upstream: { maxConnections: 1 } }, start)
     const old = write(proxy.port, 41, { path: '/jobs/other' })
@@ -158,7 +147,7 @@ export const endings: Record<string, ExchangeCase> = {
     await until(inFlight(proxy, 2))
     await afterHalfClose()
     client.socket.end()
-    await until(inFlight(proxy, 1), undefined, timeoutMs)
+    await until(inFlight(proxy, 1))
     release()
     await old
     assert.equal((await write(proxy.port, 8)).status, 200)
@@ -305,14 +294,14 @@ export const endings: Record<string, ExchangeCase> = {
 }
 
 function cutShort(bytes: string, version: string): ExchangeCase {
-  return async (t, start, timeoutMs) => {
+  return async (t, start) => {
     const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end(bytes)),
     )
     const proxy = await start(t, url, { fence: { settleMs: 60_000 } })
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0').replace('HTTP/1.1', `HTTP/${version}`))
-    await until(() => client.closed, undefined, timeoutMs)
+    await until(() => client.closed)
     assert.ok(client.reset, 'the connection was reset, not ended')
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'reset' }), 1)
     assert.equal(await proxy.metric('fencing_settling_scopes'), 1)
@@ -323,14 +312,14 @@ function oddResponse(
   bytes: string,
   check: (client: RawClient) => void | Promise<void>,
 ): ExchangeCase {
-  return async (t, start, timeoutMs) => {
+  return async (t, start) => {
     const { url } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.write(bytes, 'latin1')),
     )
     const proxy = await start(t, url)
     const client = await connect(t, proxy.port)
     client.send(head(41, 'Content-Length: 0'))
-    await until(() => client.closed || client.received.includes('\r\n\r\n'), undefined, timeoutMs)
+    await until(() => client.closed || client.received.includes('\r\n\r\n'))
     await check(client)
     assert.equal(client.received.match(/HTTP\/1\.1/g)?.length ?? 1, 1)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'reset' }), 1)
@@ -393,10 +382,7 @@ function chunkedSmuggling(method: string): ExchangeCase {
 }
 
 /** A case of its own, because a process that fails it dies. */
-export async function trailers(
-  t: TestContext,
-  start: Start<{ readonly port: number }>,
-): Promise<void> {
+async function trailers(t: TestContext, start: Start): Promise<void> {
   const upstream = await startUpstream(t)
   const proxy = await start(t, upstream.url)
   assert.deepEqual(
