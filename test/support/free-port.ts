@@ -16,7 +16,7 @@ export async function freePort(): Promise<number> {
   }
 }
 
-function canListenOn(port: number): Promise<boolean> {
+export function canListenOn(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const server = net.createServer().once('error', () => resolve(false))
     server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)))

@@ -17,21 +17,16 @@ import { monotonicClock, type Clock } from '../../src/base/clock.ts'
 import { createLog } from '../../src/base/log.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import { serve, type Running } from '../../src/server/serve.ts'
+import { holdsWithin, type Condition } from './poll.ts'
 import { WITHOUT_THREADS } from './threads.ts'
 
 /** Polls until `condition` holds. The timeout only ends a test that hangs, so it suits a busy machine. */
 export async function until(
-  condition: () => boolean | Promise<boolean>,
+  condition: Condition,
   what = condition.toString(),
   timeoutMs = 60_000,
 ): Promise<void> {
-  const began = performance.now()
-  while (!(await condition())) {
-    const waitedMs = performance.now() - began
-    if (waitedMs > timeoutMs) assert.fail(`not within ${timeoutMs} ms: ${what}`)
-    // Many conditions send a request, so a long wait polls less often.
-    await delay(Math.min(5 + waitedMs / 20, 50))
-  }
+  if (!(await holdsWithin(timeoutMs, condition))) assert.fail(`not within ${timeoutMs} ms: ${what}`)
 }
 
 /** What is started for a test, or for a longer run, ends with it. */

@@ -1,5 +1,6 @@
 /** Generates requests and responses that common servers and clients accept. */
 import { createHash } from 'node:crypto'
+import { Random } from '../../simulation/random.ts'
 import { hasBody, type Header } from './wire.ts'
 
 /** A message as its sender writes it. */
@@ -53,7 +54,7 @@ const NAMES = [
   'grpc-status',
   'Refresh',
   'Access-Control-Allow-Credentials',
-]
+] as const
 const VALUES = [
   '',
   '0',
@@ -63,7 +64,7 @@ const VALUES = [
   'caf\xe9',
   '\xa0\xff\x80\x85',
   Buffer.from('attachment; filename="報告.pdf"').toString('latin1'),
-]
+] as const
 const HOP_BY_HOP: Header[][] = [
   [['Keep-Alive', 'timeout=60']],
   [['Proxy-Authorization', 'Basic eA==']],
@@ -82,12 +83,12 @@ const FOR_REQUESTS: Header[] = [
   ['TE', 'trailers'],
 ]
 const CRLF = ['\r\n']
-const PHRASES = ['OK', '', 'Tr\xe8s  bien']
+const PHRASES = ['OK', '', 'Tr\xe8s  bien'] as const
 
 /** A case depends only on the seed and its id. */
 export function generate(seed: string, id: number): Case {
-  const random = new Random(`${seed} ${id}`)
-  const isWebSocket = random.oneIn(6)
+  const random = new Random(createHash('sha256').update(`${seed} ${id}`).digest().readInt32BE())
+  const isWebSocket = random.chance(1 / 6)
   const method = isWebSocket
     ? 'GET'
     : random.pick(['GET', 'HEAD', 'OPTIONS', 'PUT', 'POST', 'PATCH', 'DELETE', 'MKCOL'])
@@ -103,20 +104,20 @@ const UPGRADE: Header[] = [
 ]
 
 function request(random: Random, { id, method, isWebSocket }: Kind): Script {
-  const isOld = !isWebSocket && random.oneIn(8)
+  const isOld = !isWebSocket && random.chance(1 / 8)
   const framing = isWebSocket
     ? 'none'
     : random.pick<Framing>(['none', 'length', isOld ? 'length' : 'chunked'])
-  const origin = random.oneIn(10) ? 'http://api.example' : ''
+  const origin = random.chance(1 / 10) ? 'http://api.example' : ''
   const target = `${origin}/jobs/${id}${random.pick(['', '/', '/%E5%A0%b1', '?', '/a?b=%2f&b=c+d&[]=|'])}`
   const headers: Header[] = [
     ['Host', 'api.example'],
     ['Fencing-Token', '7'],
   ]
-  headers.push(...FOR_REQUESTS.filter(() => random.oneIn(6)), ...someHeaders(random))
+  headers.push(...FOR_REQUESTS.filter(() => random.chance(1 / 6)), ...someHeaders(random))
   if (isWebSocket) headers.push(...UPGRADE)
-  else if (random.oneIn(10)) headers.push(['Connection', 'Upgrade'], ['Upgrade', 'h2c'])
-  if (framing !== 'none' && !isOld && random.oneIn(5)) headers.push(['Expect', '100-continue'])
+  else if (random.chance(1 / 10)) headers.push(['Connection', 'Upgrade'], ['Upgrade', 'h2c'])
+  if (framing !== 'none' && !isOld && random.chance(1 / 5)) headers.push(['Expect', '100-continue'])
   const line = `${method} ${target} HTTP/1.${isOld ? 0 : 1}`
   // A head is forwarded with the first chunk, and a short body only as a whole.
   const parts = message(random, line, headers, framing).map((part, i) =>
@@ -129,11 +130,11 @@ function response(random: Random, { method, isWebSocket }: Kind): Script {
   const lineOf = (status: number) => `HTTP/1.1 ${status} ${random.pick(PHRASES)}`
   // A CGI script ends its lines with LF, and its server may add some with CRLF.
   const ends = isWebSocket ? CRLF : random.pick([CRLF, CRLF, ['\n'], ['\n', '\r\n']])
-  const interim = random.list(random.oneIn(4) ? 2 : 0, () => ({
+  const interim = listOf(random, random.chance(1 / 4) ? 2 : 0, () => ({
     text: section(random, lineOf(random.pick([102, 103])), someHeaders(random), ends),
   }))
   const status =
-    isWebSocket && random.oneIn(2)
+    isWebSocket && random.chance(1 / 2)
       ? 101
       : random.pick([200, 200, 201, 204, 206, 299, 302, 304, 401, 409, 500, 599])
   const framing =
@@ -143,7 +144,7 @@ function response(random: Random, { method, isWebSocket }: Kind): Script {
   const headers = someHeaders(random)
   if (status === 101) headers.push(...UPGRADE)
   if (framing === 'close') headers.push(['Connection', 'close'])
-  if (random.oneIn(20)) headers.push(['Expect', 'x'])
+  if (random.chance(1 / 20)) headers.push(['Expect', 'x'])
   const parts = message(random, lineOf(status), headers, framing, ends).slice(
     0,
     hasBody(method, status) ? undefined : 1,
@@ -159,15 +160,15 @@ function message(
   framing: Framing,
   ends = CRLF,
 ): Part[] {
-  const pieces = random.list(framing === 'none' ? 0 : 3, () =>
+  const pieces = listOf(random, framing === 'none' ? 0 : 3, () =>
     random.pick(['x', '\r\n0\r\n\r\n', '\0\xff\xc3(']).repeat(random.pick([1, 1, 2, 100, 20_000])),
   )
   const headers = [...given]
-  if (random.oneIn(20)) headers.push(['X-Ticket', 'k'.repeat(24_000)])
+  if (random.chance(1 / 20)) headers.push(['X-Ticket', 'k'.repeat(24_000)])
   const length = String(pieces.join('').length).padStart(random.pick([0, 0, 0, 7, 30]), '0')
   if (framing === 'length') headers.push(['Content-Length', length])
   if (framing === 'chunked') headers.push(['Transfer-Encoding', 'chunked'])
-  if (framing === 'chunked' && random.oneIn(2)) headers.push(['Trailer', 'X-A, Server'])
+  if (framing === 'chunked' && random.chance(1 / 2)) headers.push(['Trailer', 'X-A, Server'])
   const parts: Part[] = [{ text: section(random, line, headers, ends), awaitsBytes: 0 }]
   let bytes = 0
   for (const piece of pieces) {
@@ -180,14 +181,14 @@ function message(
 }
 
 function endToEnd(random: Random, most: number): Header[] {
-  return random.list(most, (): Header => [random.pick(NAMES), random.pick(VALUES)])
+  return listOf(random, most, (): Header => [random.pick(NAMES), random.pick(VALUES)])
 }
 
 function someHeaders(random: Random): Header[] {
   // Node's parser passes more than 32 headers in several batches.
   return [
     ...endToEnd(random, random.pick([8, 8, 50])),
-    ...HOP_BY_HOP.filter(() => random.oneIn(8)).flat(),
+    ...HOP_BY_HOP.filter(() => random.chance(1 / 8)).flat(),
   ]
 }
 
@@ -197,18 +198,18 @@ function section(random: Random, line: string, headers: readonly Header[], ends 
   for (const [name, value] of headers) {
     const spelled = random.pick([name, name, name.toLowerCase(), name.toUpperCase()])
     const text = `${spelled}:${random.pick([' ', ' ', '', ' \t'])}${value}${random.pick(['', '', ' '])}`
-    lines.splice(random.below(lines.length + 1), 0, text)
+    lines.splice(random.between(0, lines.length), 0, text)
   }
   return [line, ...lines, ''].map((text) => text + random.pick(ends)).join('')
 }
 
 /** Sends the parts in step with the receiver, in one write, or cut at any bytes. */
 function timed(random: Random, parts: Part[]): Part[] {
-  if (random.oneIn(3)) return parts
+  if (random.chance(1 / 3)) return parts
   const text = parts.map((part) => part.text).join('')
-  if (random.oneIn(2)) return [{ text }]
-  const cuts = random.list(12, () => {
-    const distance = random.below(Math.min(text.length, 500))
+  if (random.chance(1 / 2)) return [{ text }]
+  const cuts = listOf(random, 12, () => {
+    const distance = random.between(0, Math.min(text.length, 500) - 1)
     return random.pick([distance, text.length - distance])
   })
   return [0, ...cuts.sort((a, b) => a - b)].map((start, i) => ({
@@ -216,29 +217,6 @@ function timed(random: Random, parts: Part[]): Part[] {
   }))
 }
 
-class Random {
-  readonly #seed: string
-  #draws = 0
-
-  constructor(seed: string) {
-    this.#seed = seed
-  }
-
-  below(limit: number): number {
-    return (
-      createHash('sha256').update(`${this.#seed} ${this.#draws++}`).digest().readUInt32BE() % limit
-    )
-  }
-
-  oneIn(count: number): boolean {
-    return this.below(count) === 0
-  }
-
-  pick<T>(items: readonly T[]): T {
-    return items[this.below(items.length)] as T
-  }
-
-  list<T>(most: number, item: () => T): T[] {
-    return Array.from({ length: this.below(most + 1) }, item)
-  }
+function listOf<T>(random: Random, most: number, item: () => T): T[] {
+  return Array.from({ length: random.between(0, most) }, item)
 }

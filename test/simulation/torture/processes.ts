@@ -2,11 +2,11 @@ import { fork, spawn, type ChildProcess } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { createSocket } from 'node:dgram'
 import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { canListenOn } from '../../support/free-port.ts'
+import { holdsWithin } from '../../support/poll.ts'
 
 /** Everything that must not outlive this program. */
 const children = new Set<ChildProcess>()
@@ -87,25 +87,12 @@ export function isRunning({ exitCode, signalCode }: ChildProcess): boolean {
 }
 
 export async function endedWithin(child: ChildProcess, limitMs: number): Promise<boolean> {
-  return within(limitMs, () => !isRunning(child))
+  return holdsWithin(limitMs, () => !isRunning(child))
 }
 
 export async function kill(child: ChildProcess): Promise<void> {
   child.kill('SIGKILL')
   await endedWithin(child, 10_000)
-}
-
-/** Polls a condition. Returns false if it does not hold in time. */
-export async function within(
-  limitMs: number,
-  condition: () => boolean | Promise<boolean>,
-): Promise<boolean> {
-  const deadline = performance.now() + limitMs
-  while (!(await condition())) {
-    if (performance.now() > deadline) return false
-    await delay(10)
-  }
-  return true
 }
 
 /**
@@ -118,7 +105,7 @@ export async function reservePort(): Promise<number> {
   const end = firstGiven > 20_000 ? firstGiven : 32_768
   for (;;) {
     const port = randomInt(end - 12_000, end)
-    if ((await hold(port)) && (await canListen(port))) return port
+    if ((await hold(port)) && (await canListenOn(port))) return port
   }
 }
 
@@ -136,12 +123,4 @@ function rangeOfConnections(): number[] {
   } catch {
     return []
   }
-}
-
-function canListen(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer()
-    server.once('error', () => resolve(false))
-    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)))
-  })
 }

@@ -23,7 +23,6 @@ import {
   kill,
   reservePort,
   startPart,
-  within,
 } from './processes.ts'
 import { GROUPS, PRUNE_AFTER_MS } from './pruning.ts'
 import { Random } from '../random.ts'
@@ -44,6 +43,7 @@ import { Sidecar, Stuck } from './sidecar.ts'
 import type { Asked, FromStore, ToStore } from './store.ts'
 import type { Readable } from './thief.ts'
 import type { LeaseResponse, Task, ToStarter } from './worker.ts'
+import { holdsWithin } from '../../support/poll.ts'
 
 export interface Options {
   readonly seconds: number
@@ -152,7 +152,7 @@ async function conclude(
   append({ kind: 'calm' })
   for (const worker of world.workers) worker.send('stop')
   const limit = (SILENCE_SECONDS + 3) * 1_000
-  if (!(await within(limit, () => world.workers.every((worker) => !isRunning(worker))))) {
+  if (!(await holdsWithin(limit, () => world.workers.every((worker) => !isRunning(worker))))) {
     const left = world.workers.filter(isRunning).length
     append({ kind: 'stuck', why: `${left} of ${workers} workers have writes that do not end` })
     return
@@ -163,7 +163,7 @@ async function conclude(
     return
   }
   for (const sidecar of world.sidecars) {
-    if (!(await within(SETTLE_MS + 5_000, () => sidecar.isIdle()))) {
+    if (!(await holdsWithin(SETTLE_MS + 5_000, () => sidecar.isIdle()))) {
       append({ kind: 'stuck', why: 'something stays in flight, waiting or settling' })
       return
     }
@@ -308,7 +308,7 @@ async function createWorld(
     unbegun.add(id)
     const plain = plainWrite(ports[through] ?? ports[0], id, scope, token)
     void uploader.write({ ...plain, ...LONG_UPLOAD })
-    await within(2_000, () => !unbegun.has(id))
+    await holdsWithin(2_000, () => !unbegun.has(id))
     unbegun.delete(id)
   }
   const targets = {
@@ -342,7 +342,7 @@ async function createWorld(
         const told = await client.write(plainWrite(port, `last-${scope}-${++tries}`, scope, token))
         return told?.status === 200
       }
-      const gotThrough = await within(PROGRESS_WITHIN_MS, getsThrough)
+      const gotThrough = await holdsWithin(PROGRESS_WITHIN_MS, getsThrough)
       client.close()
       own.close()
       return gotThrough

@@ -5,9 +5,10 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { ScopeList } from '../../../src/admin/views.ts'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { readMetric, request } from '../../support/harness.ts'
+import { holdsWithin } from '../../support/poll.ts'
 import type { BrokenName } from './broken/variants.ts'
 import { now, type NewEvent } from './history.ts'
-import { endedWithin, isRunning, kill, startProgram, within } from './processes.ts'
+import { endedWithin, isRunning, kill, startProgram } from './processes.ts'
 import { PRUNE_AFTER_MS } from './pruning.ts'
 import { SHUTDOWN_TIMEOUT_MS, type Grantor, type Timeouts } from './settings.ts'
 import { BULK_PATH } from './several.ts'
@@ -76,7 +77,7 @@ export class Sidecar {
       const child = startProgram(script, args, this.#place.env, this.log)
       this.#child = child
       child.once('exit', (code) => this.#onExit(code))
-      await within(START_WITHIN_MS, async () => !isRunning(child) || (await this.#lives()))
+      await holdsWithin(START_WITHIN_MS, async () => !isRunning(child) || (await this.#lives()))
       if (isRunning(child) && (await this.#lives())) break
       await kill(child)
       if (!this.#place.diskFailedSince(began)) throw new Stuck(`the ${this.#name} does not start`)

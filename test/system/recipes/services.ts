@@ -4,7 +4,7 @@ import { chownSync, rmSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
-import { listenOn } from '../../support/harness.ts'
+import { freePort } from '../../support/free-port.ts'
 import { provide } from '../../deploy/tools.ts'
 import { startDaemon } from './daemon.ts'
 import { PATH } from './recipe.ts'
@@ -267,14 +267,6 @@ export function accepts(port: number): Promise<boolean> {
     })
     socket.on('error', () => resolve(false))
   })
-}
-
-async function freePort(): Promise<number> {
-  const server = net.createServer()
-  const port = await listenOn(server)
-  server.close()
-  await once(server, 'close')
-  return port
 }
 
 function idOf(which: '-u' | '-g'): number {

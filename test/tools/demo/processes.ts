@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { holdsWithin, type Condition } from '../../support/poll.ts'
 import { isStopped } from '../../support/stopped.ts'
 import type { TimedEvent, DemoEvent, WorkerName } from './events.ts'
 
@@ -18,15 +18,8 @@ export function claim(holds: boolean, otherwise: string): asserts holds {
 }
 
 /** Polls until `condition` holds, so that nothing depends on a delay being long enough. */
-export async function until(
-  condition: () => boolean | Promise<boolean>,
-  what: string,
-): Promise<void> {
-  const deadline = performance.now() + WAIT_MS
-  while (!(await condition())) {
-    claim(performance.now() < deadline, `waited ${WAIT_MS / 1000} s in vain for ${what}`)
-    await delay(5)
-  }
+export async function until(condition: Condition, what: string): Promise<void> {
+  claim(await holdsWithin(WAIT_MS, condition), `waited ${WAIT_MS / 1000} s in vain for ${what}`)
 }
 
 const WAIT_MS = 8_000

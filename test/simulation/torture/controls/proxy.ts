@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import type { ScopeList, ScopeView } from '../../../../src/admin/views.ts'
-import { readMetric, request } from '../../../support/harness.ts'
+import { readMetric, request, until } from '../../../support/harness.ts'
 import { Client, plainWrite, type Plan, type StartedWrite } from '../client.ts'
 import type { NewEvent } from '../history.ts'
 import type { Link } from '../link.ts'
-import { within } from '../processes.ts'
 import { SidecarLeases } from '../sidecar-leases.ts'
 import type { Sidecar } from '../sidecar.ts'
 import type { HeldWrite, Upstream } from './upstream.ts'
@@ -14,13 +13,6 @@ import type { HeldWrite, Upstream } from './upstream.ts'
 export const LONG_MS = 300_000
 
 const SCOPE = '/jobs/1'
-
-export async function waitFor(
-  what: string,
-  condition: () => boolean | Promise<boolean>,
-): Promise<void> {
-  assert.ok(await within(60_000, condition), `timed out waiting until ${what}`)
-}
 
 interface Ports {
   readonly port: number
@@ -106,7 +98,7 @@ export class ProxyUnderTest {
   async finish(write: SentWrite): Promise<void> {
     const { writes } = this.#upstream
     const response = write.response()
-    await waitFor(`${write.id} is decided`, () => write.hasEnded() || writes.has(write.id))
+    await until(() => write.hasEnded() || writes.has(write.id), `${write.id} is decided`)
     await writes.get(write.id)?.received()
     if (!write.hasEnded()) writes.get(write.id)?.complete()
     await response
@@ -126,9 +118,9 @@ export class ProxyUnderTest {
   async grantedOrBlocked(lease: Promise<unknown>, token: string): Promise<void> {
     let hasResponse = false
     void lease.then(() => (hasResponse = true))
-    await waitFor('the mark has risen', async () => (await this.#view())?.mark === token)
+    await until(async () => (await this.#view())?.mark === token, 'the mark has risen')
     const isBlocked = async () => (await this.#view())?.asking.length === 1
-    await waitFor('the lease is decided', () => hasResponse || isBlocked())
+    await until(() => hasResponse || isBlocked(), 'the lease is decided')
   }
 
   release(token: string): Promise<void> {
@@ -171,13 +163,13 @@ export class ProxyUnderTest {
     isBlocked: () => boolean | Promise<boolean>,
   ): Promise<SentWrite> {
     let write = send()
-    await waitFor(`${write.id} is admitted`, async () => {
+    await until(async () => {
       if (this.#upstream.writes.has(write.id)) return true
       if (!write.hasEnded()) return isBlocked()
       assert.equal((await write.response())?.result, 'unavailable')
       write = send()
       return false
-    })
+    }, `${write.id} is admitted`)
     return write
   }
 

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import type { Lifetime } from '../../../support/harness.ts'
+import { until } from '../../../support/harness.ts'
 import type { BrokenName } from '../broken/variants.ts'
 import type { Rule } from '../../rules.ts'
 import { check } from '../checker.ts'
@@ -9,7 +10,7 @@ import { createFolder, reservePort } from '../processes.ts'
 import { Random } from '../../random.ts'
 import type { Grantor, Timeouts } from '../settings.ts'
 import { Sidecar } from '../sidecar.ts'
-import { LONG_MS, ProxyUnderTest, waitFor } from './proxy.ts'
+import { LONG_MS, ProxyUnderTest } from './proxy.ts'
 import type { SharedStore, SharedStores } from './stores.ts'
 import { startUpstream } from './upstream.ts'
 
@@ -74,7 +75,7 @@ export async function runSchedule(
       folder.remove()
     })
     await sidecar.start()
-    await waitFor('the proxy is ready', () => proxy.isReady())
+    await until(() => proxy.isReady(), 'the proxy is ready')
     return proxy
   }
 

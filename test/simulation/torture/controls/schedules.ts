@@ -1,7 +1,8 @@
 import { numberOf } from '../../../lease/asks.ts'
 import { SESSION_TTL_MS } from '../settings.ts'
-import { LONG_MS, waitFor } from './proxy.ts'
+import { LONG_MS } from './proxy.ts'
 import type { Schedule } from './run.ts'
+import { until } from '../../../support/harness.ts'
 
 /** For each broken variant, a sequence of events that provokes its fault. The slowest come first. */
 
@@ -29,10 +30,10 @@ const REPLICAS: readonly Schedule[] = [
     async run(a, b) {
       const older = await a.beginUpload('1')
       a.link.become('cut')
-      await waitFor('the session has lapsed', () => a.hasLogged('session_over'))
-      await waitFor(
-        'the upstream has seen the abort, if there was one',
+      await until(() => a.hasLogged('session_over'), 'the session has lapsed')
+      await until(
         async () => older.upstream.isClosed || (await a.metric('fencing_in_flight')) > 0,
+        'the upstream has seen the abort, if there was one',
       )
       await b.write('2')
     },
@@ -219,7 +220,7 @@ const LEASES: readonly Schedule[] = [
     async run(proxy) {
       await proxy.lease()
       await proxy.process.killAndStart()
-      await waitFor('the proxy is ready', () => proxy.isReady())
+      await until(() => proxy.isReady(), 'the proxy is ready')
       await proxy.requestLease()
     },
   },
