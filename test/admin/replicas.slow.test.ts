@@ -13,15 +13,8 @@ import { monotonicClock } from '../../src/base/clock.ts'
 import { Seals } from '../../src/fence/seal.ts'
 import { MemoryStore } from '../store/memory.ts'
 import { withCalls } from '../support/store.ts'
-import {
-  listenOn,
-  request,
-  startUpstream,
-  startProxy,
-  until,
-  write,
-  type Overrides,
-} from '../support/harness.ts'
+import { listenOn, request, startProxy, until, write, type Overrides } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { leased, lookUp } from '../lease/asks.ts'
 import { requestSocket, getJson, refused, told } from './ask.ts'
 
@@ -35,9 +28,7 @@ const SHARED = {
 } as const
 
 async function startTwo(t: TestContext, overrides: Overrides = {}) {
-  const upstream = await startUpstream(t, ({ url, res }) => {
-    if (!url.endsWith('/held')) res.end()
-  })
+  const upstream = await startHoldingUpstream(t)
   const storage = new MemoryStore()
   const store = () =>
     Promise.resolve({

@@ -18,6 +18,7 @@ import {
   write,
   type Overrides,
 } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { acquire, leased } from '../lease/asks.ts'
 import { startProgram } from '../support/program.ts'
 import { requestSocket, getJson, refused, told } from './ask.ts'
@@ -25,9 +26,7 @@ import { requestSocket, getJson, refused, told } from './ask.ts'
 /** The admin socket, and what only it can do. */
 
 async function start(t: TestContext, overrides: Overrides = {}, data?: string) {
-  const upstream = await startUpstream(t, ({ url, res }) => {
-    if (!url.endsWith('/held')) res.end()
-  })
+  const upstream = await startHoldingUpstream(t)
   return startProxy(t, upstream.url, data === undefined ? overrides : { ...overrides, data })
 }
 

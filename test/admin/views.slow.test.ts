@@ -14,6 +14,7 @@ import {
   write,
   type Overrides,
 } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { acquire, leased } from '../lease/asks.ts'
 import { requestSocket, getJson, refused } from './ask.ts'
 
@@ -23,9 +24,7 @@ import { requestSocket, getJson, refused } from './ask.ts'
 const PATIENT = { shutdownTimeoutMs: 100, fence: { takeoverTimeoutMs: 60_000 } }
 
 async function start(t: TestContext, overrides: Overrides = {}) {
-  const upstream = await startUpstream(t, ({ url, res }) => {
-    if (!url.endsWith('/held')) res.end()
-  })
+  const upstream = await startHoldingUpstream(t)
   const proxy = await startProxy(t, upstream.url, { ...PATIENT, ...overrides })
   const list = (query: string) => getJson<ScopeList>(proxy, `/scopes?${query}`)
   const names = async (query: string) => (await list(query)).scopes.map(({ scope }) => scope)
@@ -190,9 +189,7 @@ test('while the disk is full, an operator learns that new owners are refused, an
 })
 
 test('while the disk hangs, an operator still sees what is stuck, and why', async (t) => {
-  const upstream = await startUpstream(t, ({ url, res }) => {
-    if (!url.endsWith('/held')) res.end()
-  })
+  const upstream = await startHoldingUpstream(t)
   let hangs = false
   const never = new Promise<never>(() => undefined)
   const proxy = await startProxy(t, upstream.url, PATIENT, {

@@ -5,6 +5,7 @@ import type { Overview } from '../../src/admin/views.ts'
 import { HistoryError, type History } from '../../src/telemetry/history/history.ts'
 import { getJson, refused } from '../admin/ask.ts'
 import { ROUTE, request, startProxy, startUpstream, until, write } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { replicasOf } from '../support/replicas.ts'
 import { runCommand } from './console.ts'
 
@@ -17,9 +18,7 @@ const UNREADABLE: History = {
 }
 
 test('every command names a replica that does not respond', async (t) => {
-  const upstream = await startUpstream(t, ({ url, res }) => {
-    if (!url.endsWith('/held')) res.end()
-  })
+  const upstream = await startHoldingUpstream(t)
   const { join } = replicasOf(t, upstream.url, { shutdownTimeoutMs: 50 })
   const dead = await join({ fence: { settleMs: 600_000 } })
   const proxy = await join()
@@ -103,9 +102,7 @@ test('the advice for a scope is not about a state that has ended', async (t) => 
 })
 
 test('show lists all that an observed route has let through', async (t) => {
-  const upstream = await startUpstream(t, ({ url, res }) => {
-    if (!url.endsWith('/held')) res.end()
-  })
+  const upstream = await startHoldingUpstream(t)
   const proxy = await startProxy(t, upstream.url, { routes: [{ ...ROUTE, mode: 'observe' }] })
   await write(proxy.port, 1)
   const old = write(proxy.port, 1, { path: '/jobs/17/held' })

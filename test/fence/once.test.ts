@@ -7,11 +7,11 @@ import {
   connect,
   gate,
   ROUTE,
-  startUpstream,
   until,
   write,
   type TestProxy,
 } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { replicasOf } from '../support/replicas.ts'
 
 const RESULT = { path: '/jobs/17/result' }
@@ -21,9 +21,7 @@ const waiting = (proxy: TestProxy, count: number) =>
 
 /** A third replica has a write with 41 in flight, until `endOlder`. */
 async function start(t: TestContext) {
-  const api = await startUpstream(t, ({ url, res }) => {
-    if (!url.endsWith('/held')) res.end()
-  })
+  const api = await startHoldingUpstream(t)
   const { join } = replicasOf(t, api.url, {
     routes: [{ ...ROUTE, path: '/jobs/{job}/result', repeat: 'once' }, ROUTE],
     fence: { takeoverTimeoutMs: 60_000 },

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import type { ServerResponse } from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { WebSocket, WebSocketServer } from 'ws'
@@ -22,6 +21,7 @@ import {
   type Overrides,
   type Seen,
 } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 
 /**
  * A reload that names scopes differently. No write under a new name may begin at the upstream while one of an
@@ -38,17 +38,13 @@ const HELD = { path: '/jobs/17/held' }
 async function start(t: TestContext, overrides: Overrides = {}, builders: Partial<Builders> = {}) {
   /** Writes in the order in which they began to arrive. */
   const begun: { token: number; scope: string; at: number }[] = []
-  const held: ServerResponse[] = []
   const onHead = ({ headers, method }: Seen) => {
     if (method === 'GET') return
     const scope = String(headers['fencing-scope'])
     begun.push({ token: Number(headers['fencing-token']), scope, at: performance.now() })
   }
-  const respond = ({ url, res }: Seen) => {
-    if (url.endsWith('/held')) held.push(res)
-    else res.end('done')
-  }
-  const upstream = await startUpstream(t, respond, { onHead })
+  const upstream = await startHoldingUpstream(t, { onHead })
+  const { held } = upstream
   const settings = {
     routes: [USERS, ROUTE],
     ...overrides,

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { gate, startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { startProgram } from '../support/program.ts'
 import { replicasOf } from '../support/replicas.ts'
 
@@ -11,9 +12,7 @@ const LONG_MS = 3_000
 
 /** The API holds the write of 41, which began under `settings`. */
 async function start(t: TestContext, settings: typeof LONG) {
-  const api = await startUpstream(t, ({ url, res }) => {
-    if (!url.endsWith('/held')) res.end()
-  })
+  const api = await startHoldingUpstream(t)
   const folder = await temporaryFolder(t)
   const proxy = await startProgram(t, api.url, { folder, settings })
   const older = write(proxy.port, 41, { path: '/jobs/17/held' }).catch(() => undefined)

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import type { ServerResponse } from 'node:http'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -22,6 +21,7 @@ import {
   type Overrides,
   type Seen,
 } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { startProgram, type Started } from '../support/program.ts'
 import { QUIET } from '../store/session.ts'
 import {
@@ -54,11 +54,10 @@ async function stateOf(adminPort: number): Promise<Record<string, unknown>> {
 
 /** An upstream that responds to a write when the test says so, and records the tokens that began to arrive. */
 async function heldUpstream(t: TestContext) {
-  const held: ServerResponse[] = []
   const begun: string[] = []
   const onHead = ({ headers }: Seen) => begun.push(String(headers['fencing-token']))
-  const upstream = await startUpstream(t, ({ res }) => held.push(res), { onHead })
-  return { url: upstream.url, held, begun }
+  const { url, held } = await startHoldingUpstream(t, { holds: () => true, onHead })
+  return { url, held, begun }
 }
 
 describe('sharper than a mark that rises with writes', () => {

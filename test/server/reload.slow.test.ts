@@ -23,6 +23,7 @@ import {
   write,
   type Upstream,
 } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { startProgram } from '../support/program.ts'
 import { CLI } from '../support/built.ts'
 
@@ -135,9 +136,7 @@ test('routes, times and the log level change under load, and no request is refus
 
 describe('times count from the reload on', { concurrency: 2 }, () => {
   test('responseTimeout, for the requests that come after it', async (t) => {
-    const upstream = await startUpstream(t, ({ url, res }) => {
-      if (!url.endsWith('/held')) res.end()
-    })
+    const upstream = await startHoldingUpstream(t)
     const { port, reload } = await startProgram(t, upstream.url)
     await reload({ upstream: { url: upstream.url, responseTimeout: '200ms' } })
     assert.equal((await write(port, 41, { path: '/jobs/17/held' })).status, 504)

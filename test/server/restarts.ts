@@ -5,13 +5,13 @@ import type { Builders } from '../../src/server/builders.ts'
 import {
   request,
   startProxy,
-  startUpstream,
   temporaryFolder,
   until,
   write,
   type Overrides,
   type TestProxy,
 } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 
 export const MINUTE_MS = 60_000
 export const HOUR_MS = 60 * MINUTE_MS
@@ -21,8 +21,8 @@ export const QUEUED = { path: '/jobs/17/queued' }
 
 /** An API that responds at once, except to the writes of `hold`. */
 export async function startApi(t: TestContext) {
-  const api = await startUpstream(t, ({ url, res }) => {
-    if (!url.endsWith('/held')) res.writeHead(url === QUEUED.path ? 202 : 200).end()
+  const api = await startHoldingUpstream(t, {
+    respond: ({ url, res }) => res.writeHead(url === QUEUED.path ? 202 : 200).end(),
   })
   /** Resolves when the API has the write. `status` is 0 if the client gets no response. */
   async function hold({ port }: TestProxy, token: number | string, path = '/jobs/17/held') {

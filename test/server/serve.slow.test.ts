@@ -20,19 +20,10 @@ import {
   until,
   write,
 } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { runProgram, startProgram, type Program } from '../support/program.ts'
 
 /** The program as an operator meets it: start, stop, signals, exit codes, and what it says of them. */
-
-/** An upstream that responds `/held` only when told. */
-async function holdingUpstream(t: TestContext) {
-  const held: ServerResponse[] = []
-  const upstream = await startUpstream(t, ({ url, res }) => {
-    if (url.endsWith('/held')) held.push(res)
-    else res.end('done')
-  })
-  return { url: upstream.url, seen: upstream.seen, held }
-}
 
 const noProc = !existsSync('/proc/self')
 
@@ -196,7 +187,7 @@ describe('stop', { concurrency: 2 }, () => {
   }
 
   test('a write in flight is finished first; meanwhile it is not ready, and a request on an open connection is served and closes it', async (t) => {
-    const upstream = await holdingUpstream(t)
+    const upstream = await startHoldingUpstream(t)
     const program = await startProgram(t, upstream.url)
     assert.equal((await request(program.adminPort, { path: '/readyz' })).status, 200)
     const early = await connect(t, program.port)
@@ -308,7 +299,7 @@ describe('stop', { concurrency: 2 }, () => {
   })
 
   test('a second signal ends the process at once, with exit code 1 and a message', async (t) => {
-    const upstream = await holdingUpstream(t)
+    const upstream = await startHoldingUpstream(t)
     const program = await startProgram(t, upstream.url)
     const writing = assert.rejects(write(program.port, 41, HELD))
     await until(() => upstream.held.length === 1)
@@ -321,7 +312,7 @@ describe('stop', { concurrency: 2 }, () => {
   })
 
   test('a signal that comes twice at once, as Ctrl-C does under npm, is one: writes still end', async (t) => {
-    const upstream = await holdingUpstream(t)
+    const upstream = await startHoldingUpstream(t)
     // The program repeats the signal itself: this process might not be scheduled in time.
     const code = encodeURIComponent(
       `process.once('SIGINT', () => process.kill(process.pid, 'SIGINT'))`,
@@ -338,7 +329,7 @@ describe('stop', { concurrency: 2 }, () => {
   })
 
   test('a write that outlasts shutdownTimeout is aborted: exit code 1 with a message, and the next start is unclean', async (t) => {
-    const upstream = await holdingUpstream(t)
+    const upstream = await startHoldingUpstream(t)
     const folder = await temporaryFolder(t)
     const settings = { shutdownTimeout: '300ms' }
     const program = await startProgram(t, upstream.url, { folder, settings })
@@ -446,7 +437,7 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
   })
 
   test('after an unexpected error while it stops, the stop is not clean, even if nothing is in flight', async (t) => {
-    const upstream = await holdingUpstream(t)
+    const upstream = await startHoldingUpstream(t)
     const proxy = await startProxy(t, upstream.url, { fence: { settleMs: 0 } })
     const broken = assert.rejects(write(proxy.port, 41, HELD))
     await until(() => upstream.held.length === 1)
@@ -457,7 +448,7 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
   })
 
   test('after an unexpected error nothing more is admitted or forwarded while the rest of the log is written', async (t) => {
-    const upstream = await holdingUpstream(t)
+    const upstream = await startHoldingUpstream(t)
     // Long timers no longer fire after the error, so the program waits for its log until the test reads it.
     const code = encodeURIComponent(`process.on('SIGUSR2', () => {
       const original = setTimeout

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { Agent, type ServerResponse } from 'node:http'
+import { Agent } from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
 import {
   readMetric,
@@ -10,6 +10,7 @@ import {
   write,
   type Seen,
 } from '../support/harness.ts'
+import { startHoldingUpstream } from '../support/holding.ts'
 import { pause } from '../support/pause.ts'
 import { startProgram, type Started } from '../support/program.ts'
 
@@ -32,15 +33,11 @@ interface Begun {
 
 /** An upstream that responds `/held` only when told to. It records which writes began to arrive, and when. */
 async function outlivingUpstream(t: TestContext) {
-  const held: ServerResponse[] = []
   const begun: Begun[] = []
   const onHead = ({ headers, url }: Seen) =>
     begun.push({ token: String(headers['fencing-token']), path: url, at: performance.now() })
-  const respond = ({ url, res }: Seen) => {
-    if (url.endsWith('/held')) held.push(res)
-    else res.end('done')
-  }
-  const upstream = await startUpstream(t, respond, { onHead })
+  const upstream = await startHoldingUpstream(t, { onHead })
+  const { held } = upstream
   const folder = await temporaryFolder(t)
   const start = (settleMs = SHORT_MS) => {
     const settings = { fence: { settle: `${settleMs}ms` } }

@@ -16,6 +16,7 @@ import {
   type Seen,
   type TestProxy,
 } from '../../support/harness.ts'
+import { startHoldingUpstream } from '../../support/holding.ts'
 
 /** A case that the forwarder has to get right over every transport. */
 export type ExchangeCase = (t: TestContext, start: Start) => Promise<void>
@@ -30,27 +31,19 @@ export const LARGE = 'Content-Length: 100000'
 /** The length of a body that is collected before it is forwarded. */
 export const SMALL = 'Content-Length: 100'
 
-/** An upstream that responds to the write of token 41 only when told to, and all others at once. */
+/** A proxy whose upstream holds the writes of token 41. */
 export async function holding(
   t: TestContext,
   overrides: Overrides = {},
   start: Start = startProxy,
 ) {
-  const responded = gate()
-  const begun: { token: string; at: number }[] = []
-  const upstream = await startUpstream(
-    t,
-    ({ headers, res }) => {
-      if (headers['fencing-token'] !== '41') res.end('done')
-      else void responded.promise.then(() => res.end('done at last'))
-    },
-    {
-      onHead: ({ headers }) =>
-        begun.push({ token: String(headers['fencing-token']), at: performance.now() }),
-    },
-  )
+  const begun: { token: string }[] = []
+  const upstream = await startHoldingUpstream(t, {
+    holds: ({ headers }) => headers['fencing-token'] === '41',
+    onHead: ({ headers }) => begun.push({ token: String(headers['fencing-token']) }),
+  })
   const proxy = await start(t, upstream.url, overrides)
-  return { upstream, proxy, begun, release: () => responded.open() }
+  return { upstream, proxy, begun, release: upstream.release }
 }
 
 export const waiting = (proxy: TestProxy, count: number) => () =>

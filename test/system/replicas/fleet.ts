@@ -2,7 +2,8 @@ import type { ServerResponse } from 'node:http'
 import { after, before, describe, type TestContext } from 'node:test'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { CLI } from '../../support/built.ts'
-import { request, startUpstream, until, type Upstream, type Seen } from '../../support/harness.ts'
+import { request, until, type Upstream, type Seen } from '../../support/harness.ts'
+import { startHoldingUpstream } from '../../support/holding.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
@@ -98,16 +99,12 @@ let fleets = 0
 
 export async function startFleet(t: TestContext, server: Pick<Server, 'store'>): Promise<Fleet> {
   const begun: Begun[] = []
-  const held: ServerResponse[] = []
   const onHead = ({ headers, url, method }: Seen) => {
     if (method === 'GET') return
     begun.push({ token: Number(headers['fencing-token']), path: url, at: performance.now() })
   }
-  const respond = ({ url, res }: Seen) => {
-    if (url.endsWith('/held')) held.push(res)
-    else res.end()
-  }
-  const upstream = await startUpstream(t, respond, { onHead })
+  const upstream = await startHoldingUpstream(t, { onHead })
+  const { held } = upstream
   const store = server.store(`fleet${fleets++}`)
   const start = (settings: Partial<FileSettings> = {}, cli = CLI) =>
     startProgram(t, upstream.url, {
