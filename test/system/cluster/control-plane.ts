@@ -7,7 +7,7 @@ import { freePort } from '../../support/free-port.ts'
 import { until, type Lifetime } from '../../support/harness.ts'
 import type { KubernetesObject } from '../../deploy/objects.ts'
 import { provide } from '../../deploy/tools.ts'
-import { startDaemon } from './daemon.ts'
+import { startDaemon } from '../daemon.ts'
 
 /** A real API server and controller manager over a real etcd. */
 export interface ControlPlane {
@@ -57,11 +57,11 @@ export async function startControlPlane(
   await makeCertificates(folder, node?.serverAddress)
   const file = (name: string) => path.join(folder, name)
   const [etcdPort, peerPort, port] = [await freePort(), await freePort(), await freePort()]
-  const start = (program: string, ...args: string[]) => startDaemon(t, folder, program, args)
+  const start = (program: string, ...args: string[]) => startDaemon(t, program, args)
 
   const etcd = `http://127.0.0.1:${etcdPort}`
   const peer = `http://127.0.0.1:${peerPort}`
-  const etcdLives = start(
+  const etcdDaemon = await start(
     'etcd',
     `--data-dir=${file('etcd')}`,
     '--log-level=warn',
@@ -71,7 +71,7 @@ export async function startControlPlane(
     `--initial-advertise-peer-urls=${peer}`,
     `--initial-cluster=default=${peer}`,
   )
-  const serverLives = start(
+  const serverDaemon = await start(
     provide('kube-apiserver', version),
     `--etcd-servers=${etcd}`,
     '--bind-address=127.0.0.1',
@@ -146,8 +146,8 @@ export async function startControlPlane(
     }),
   )
   const isReady = async () => {
-    etcdLives()
-    serverLives()
+    etcdDaemon.assertRuns()
+    serverDaemon.assertRuns()
     const responded = await ask('GET', '/readyz').catch(() => undefined)
     return responded?.status === 200
   }
@@ -155,7 +155,7 @@ export async function startControlPlane(
 
   const minor = Number.parseInt(String((await ask('GET', '/version')).body['minor']))
   if (!controllers) return { minor, port, kubeconfig, ask }
-  const managerLives = start(
+  const managerDaemon = await start(
     provide('kube-controller-manager', version),
     `--kubeconfig=${kubeconfig}`,
     `--service-account-private-key-file=${file('accounts.key')}`,
@@ -173,10 +173,10 @@ export async function startControlPlane(
   )
   if (node !== undefined) {
     const flags = [`--kubeconfig=${kubeconfig}`, '--leader-elect=false', '--secure-port=0']
-    start(provide('kube-scheduler', version), ...flags)
+    await start(provide('kube-scheduler', version), ...flags)
   }
   const works = async () => {
-    managerLives()
+    managerDaemon.assertRuns()
     return (await ask('GET', '/api/v1/namespaces/default/serviceaccounts/default')).status === 200
   }
   await until(works, 'the controller manager works', 120_000)

@@ -6,7 +6,7 @@ import { startPostgres } from '../../store/postgres/server.ts'
 import { temporaryFolder, type Lifetime } from '../../support/harness.ts'
 import { apiOf, type Api } from '../cluster/api.ts'
 import { startControlPlane } from '../cluster/control-plane.ts'
-import { startDaemon } from '../cluster/daemon.ts'
+import { startDaemon } from '../daemon.ts'
 import { bootGuest, HOST_ADDRESS, type Guest } from './guest.ts'
 import { eventually } from './waiting.ts'
 
@@ -44,7 +44,7 @@ export async function startCluster(t: Lifetime): Promise<Cluster> {
     },
     forwards: { 6443: plane.port, [DATABASE.port]: await startDatabase(t) },
   })
-  startDaemon(t, folder, 'socat', [
+  await startDaemon(t, 'socat', [
     `UNIX-LISTEN:${node.tunnel},fork`,
     `TCP:127.0.0.1:${guest.tunnelPort}`,
   ])

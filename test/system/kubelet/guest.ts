@@ -12,7 +12,7 @@ import { promisify } from 'node:util'
 import { CACHE } from '../../deploy/tools.ts'
 import { freePort } from '../../support/free-port.ts'
 import type { Lifetime } from '../../support/harness.ts'
-import { startDaemon } from '../cluster/daemon.ts'
+import { startDaemon } from '../daemon.ts'
 import { eventually, succeeds } from './waiting.ts'
 
 /** The address at which the guest finds the forwarded ports of the host. */
@@ -91,7 +91,7 @@ export async function bootGuest(
     ['-kernel', await findKernel(root)],
     ['-append', kernelArguments.join(' ')],
   ]
-  const assertRuns = startDaemon(t, folder, 'qemu-system-x86_64', machine.flat())
+  const qemu = await startDaemon(t, 'qemu-system-x86_64', machine.flat())
 
   const sshOptions = [
     'IdentitiesOnly=yes',
@@ -106,7 +106,7 @@ export async function bootGuest(
   const ssh = ['-n', '-F', 'none', ...login, ...sshOptions, 'root@127.0.0.1']
   const guest: Guest = { tunnelPort, run: (command) => runProgram('ssh', ...ssh, command) }
   await eventually(() => {
-    assertRuns()
+    qemu.assertRuns()
     return succeeds(guest.run('ctr version'))
   }, 'the guest has booted')
   return guest

@@ -6,7 +6,7 @@ import path from 'node:path'
 import type { TestContext } from 'node:test'
 import { freePort } from '../../support/free-port.ts'
 import { provide } from '../../deploy/tools.ts'
-import { startDaemon } from './daemon.ts'
+import { startDaemon } from '../daemon.ts'
 import { PATH } from './recipe.ts'
 import { recipeFile } from './script.ts'
 

@@ -1,12 +1,16 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import type { TestContext } from 'node:test'
-import { until } from '../../support/harness.ts'
-import { PATH } from './recipe.ts'
+import { closeSync, openSync, readFileSync } from 'node:fs'
+import path from 'node:path'
+import { temporaryFolder, until, type Lifetime } from '../support/harness.ts'
+import type { Condition } from '../support/poll.ts'
+import { PATH } from './recipes/recipe.ts'
 
 interface Daemon {
   stop(): Promise<void>
+  /** Fails with the end of its output if it has ended. */
+  assertRuns(): void
 }
 
 interface Circumstances {
@@ -19,31 +23,35 @@ interface Circumstances {
 
 /** Starts a server, and waits until it is ready. It stops when the test ends. */
 export async function startDaemon(
-  t: TestContext,
+  t: Lifetime,
   command: string,
   args: readonly string[],
-  isReady: () => Promise<boolean>,
+  isReady: Condition = () => true,
   { cwd = '/', env, stopSignal = 'SIGKILL', ...identity }: Circumstances = {},
 ): Promise<Daemon> {
+  const log = path.join(await temporaryFolder(t), 'log')
+  const out = openSync(log, 'w')
   const child = spawn(command, args, {
     ...identity,
     cwd,
     env: { ...env, PATH },
-    stdio: ['ignore', 'pipe', 'pipe'],
+    stdio: ['ignore', out, out],
   })
+  closeSync(out)
   const exit = once(child, 'exit')
   const stop = async () => {
     child.kill(stopSignal)
     await exit
   }
   t.after(stop)
-  let said = ''
-  child.stdout.on('data', (chunk: Buffer) => (said += chunk.toString()))
-  child.stderr.on('data', (chunk: Buffer) => (said += chunk.toString()))
+  const assertRuns = () => {
+    if (child.exitCode === null && child.signalCode === null) return
+    assert.fail(`${command} has ended: ${readFileSync(log, 'utf8').slice(-10_000)}`)
+  }
   const isReadyOrDead = () => {
-    assert.equal(child.exitCode, null, `${command} has ended: ${said}`)
+    assertRuns()
     return isReady()
   }
   await until(isReadyOrDead, `${command} is ready`, 120_000)
-  return { stop }
+  return { stop, assertRuns }
 }
