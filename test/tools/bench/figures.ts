@@ -9,11 +9,24 @@ export function median(values: readonly number[] = []): number | undefined {
 /** Student's t for a two-sided 95 % interval, by degrees of freedom. */
 const T = [NaN, 12.71, 4.3, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26]
 
-/** Compares round by round: the geometric mean of the ratios, and its 95 % confidence interval. */
+function logRatios(values: readonly number[], bases: readonly number[]): number[] {
+  return values.map((value, i) => Math.log(value / (bases[i] ?? NaN)))
+}
+
+function meanOf(values: readonly number[]): number {
+  return values.reduce((sum, value) => sum + value, 0) / values.length
+}
+
+/** Compares round by round: the geometric mean of the ratios. */
+export function meanRatio(values: readonly number[], bases: readonly number[]): number {
+  return Math.exp(meanOf(logRatios(values, bases)))
+}
+
+/** The mean ratio, and its 95 % confidence interval. */
 export function ratio(values: readonly number[], bases: readonly number[]): string {
   if (bases.length === 0 || values.length === 0) return NONE
-  const logs = values.map((value, i) => Math.log(value / (bases[i] ?? NaN)))
-  const mean = logs.reduce((sum, log) => sum + log, 0) / logs.length
+  const logs = logRatios(values, bases)
+  const mean = meanOf(logs)
   const format = (log: number) => number(Math.exp(log), 2)
   if (logs.length === 1) return format(mean)
   const variance = logs.reduce((sum, log) => sum + (log - mean) ** 2, 0) / (logs.length - 1)

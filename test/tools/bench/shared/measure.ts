@@ -6,6 +6,8 @@ import { run, type Work } from './work.ts'
 export interface Cost {
   readonly proxiesUs: number
   readonly storeUs: number
+  /** The CPU time of proxies and store together, in each round. */
+  readonly roundsUs: readonly number[]
   readonly transactions: number
   readonly bytes: number
   /** How many operations failed in all. */
@@ -44,7 +46,7 @@ export async function measure(
   /** Returns the cost of each operation in these rounds. */
   async function runRounds(rounds: number) {
     const meters = await Promise.all(
-      loads.map(async (load) => ({ load, first: load.done, read: await startMeter(load.fleet) })),
+      loads.map(async (load) => ({ load, meter: await startMeter(load) })),
     )
     for (let round = 0; round < rounds; round++) {
       for (const load of loads) {
@@ -52,10 +54,9 @@ export async function measure(
         load.failed += await run(work, load.fleet, load.done, count)
         load.done += count
       }
+      for (const { meter } of meters) meter.endRound()
     }
-    return Promise.all(
-      meters.map(async ({ load, first, read }) => ({ load, cost: await read(load.done - first) })),
-    )
+    return Promise.all(meters.map(async ({ load, meter }) => ({ load, cost: await meter.read() })))
   }
 
   const isWarming = () => loads.some(({ warmUp }) => warmUp === undefined)
@@ -86,26 +87,32 @@ function isSteady(windows: readonly number[]): boolean {
   return windows.slice(-2).every((cost) => cost > least * (1 - STEADY))
 }
 
-/** The returned function tells the cost since now, for each of `count` operations. */
-async function startMeter({ store, pids }: Fleet) {
-  const before = {
-    ...(await store.counters()),
-    proxiesUs: cpuUs(pids),
-    storeUs: cpuUs([store.pid]),
-  }
-  return async (count: number) => {
-    const after = {
-      proxiesUs: cpuUs(pids),
-      storeUs: cpuUs([store.pid]),
-      ...(await store.counters()),
-    }
-    const each = (key: keyof typeof after) => (after[key] - before[key]) / count
-    return {
-      proxiesUs: each('proxiesUs'),
-      storeUs: each('storeUs'),
-      transactions: each('transactions'),
-      bytes: each('bytes'),
-    }
+/** Measures the cost of each operation from now on. */
+async function startMeter(load: Load) {
+  const { store, pids } = load.fleet
+  const progress = () => ({ done: load.done, proxiesUs: cpuUs(pids), storeUs: cpuUs([store.pid]) })
+  const before = { ...(await store.counters()), ...progress() }
+  const roundsUs: number[] = []
+  let last: ReturnType<typeof progress> = before
+  return {
+    endRound() {
+      const now = progress()
+      const us = now.proxiesUs - last.proxiesUs + (now.storeUs - last.storeUs)
+      roundsUs.push(us / (now.done - last.done))
+      last = now
+    },
+    async read() {
+      const after = { ...last, ...(await store.counters()) }
+      const each = (key: keyof typeof after) =>
+        (after[key] - before[key]) / (after.done - before.done)
+      return {
+        proxiesUs: each('proxiesUs'),
+        storeUs: each('storeUs'),
+        roundsUs,
+        transactions: each('transactions'),
+        bytes: each('bytes'),
+      }
+    },
   }
 }
 

@@ -24,13 +24,13 @@ export const FULL = {
 
 export type Plan = typeof FULL
 
-const ONE_TURN = { turn: 100, window: 0, maxWindows: 0, measured: 1 }
+const TWO_TURNS = { turn: 100, window: 0, maxWindows: 0, measured: 2 }
 
 export const QUICK: Plan = {
   scopes: 100,
   finished: 1_000,
-  write: ONE_TURN,
-  takeover: ONE_TURN,
-  job: ONE_TURN,
+  write: TWO_TURNS,
+  takeover: TWO_TURNS,
+  job: TWO_TURNS,
   growth: { replicas: 1, jobsPerSecond: 10, samples: 4 },
 }

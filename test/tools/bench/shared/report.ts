@@ -1,5 +1,5 @@
 import { LAST_RELEASE } from '../../../support/releases.ts'
-import { number, table } from '../figures.ts'
+import { meanRatio, number, ratio, table } from '../figures.ts'
 import type { Report } from '../page.ts'
 import { PRUNE_AFTER, SAMPLE_SECONDS, type Growth } from './growth.ts'
 import { STEADY, type Cost } from './measure.ts'
@@ -52,7 +52,13 @@ interface Row {
   readonly label: string
   readonly limit: number
   /** One for each store. */
-  readonly ratios: readonly number[]
+  readonly ratios: readonly Ratio[]
+}
+
+interface Ratio {
+  readonly value: number
+  /** With the interval, if it was measured in rounds. */
+  readonly text: string
 }
 
 export function report(
@@ -74,14 +80,13 @@ export function report(
   const detailsOf = (isShown: (fleet: string) => boolean) =>
     costs.flatMap((each) => [`### Each operation over ${each.store}\n`, details(each, isShown)])
   const isReleased = (fleet: string) => fleet.startsWith('released')
-  const times = (ratio: number) => `${number(ratio, 2)} ×`
   const figures = [
     ...(failed > 0 ? [`⚠ ${number(failed, 0)} operations met an unexpected status.\n`] : []),
     ...(plan === QUICK ? ['A quick run mostly measures the warm-up of Node.js.\n'] : []),
-    'All rows but the last compare the CPU time of proxies and store together. A job is one lease, three writes and a release. The baseline is three `http-proxy` processes that check tokens in PostgreSQL.\n',
+    'All rows but the last compare the CPU time of proxies and store together, round by round, with 95 % confidence intervals. A job is one lease, three writes and a release. The baseline is three `http-proxy` processes that check tokens in PostgreSQL.\n',
     table(
       ['', ...stores],
-      rows.map(({ label, ratios }) => [label, ...ratios.map(times)]),
+      rows.map(({ label, ratios }) => [label, ...ratios.map(({ text }) => text)]),
     ),
     ...detailsOf((fleet) => !isReleased(fleet)),
     '### Store size with pruning\n',
@@ -93,8 +98,8 @@ export function report(
     ['', 'target', ...stores],
     [...rows, ...withRelease].map(({ label, limit, ratios }) => [
       label,
-      `${limit} ×`,
-      ...ratios.map((ratio) => `${times(ratio)}${ratio <= limit ? '' : ' (missed)'}`),
+      number(limit, 2),
+      ...ratios.map(({ value, text }) => `${text}${value <= limit ? '' : ' (missed)'}`),
     ]),
   )
   return { figures: figures.join('\n'), targets: [targets, ...detailsOf(isReleased)].join('\n') }
@@ -104,8 +109,10 @@ function compareCpu(
   [kind, label, fleet, base, limit]: Comparison,
   costs: readonly StoreCosts[],
 ): Row {
-  const cpu = (cost?: Cost) => (cost === undefined ? NaN : cost.proxiesUs + cost.storeUs)
-  const ratios = costs.map((each) => cpu(each[kind].get(fleet)) / cpu(each[kind].get(base)))
+  const ratios = costs.map((each) => {
+    const [values = [], bases = []] = [fleet, base].map((name) => each[kind].get(name)?.roundsUs)
+    return { value: meanRatio(values, bases), text: ratio(values, bases) }
+  })
   return { label: `${WORK[kind]}, ${label}`, limit, ratios }
 }
 
@@ -114,8 +121,8 @@ function compareTransactions(costs: readonly StoreCosts[]): Row {
   return {
     label: `the transactions of a job, 3 replicas against 3 of ${LAST_RELEASE}`,
     limit: 1,
-    ratios: costs.map(
-      ({ job }) => transactions(job.get('three')) / transactions(job.get('releasedThree')),
+    ratios: costs.map(({ job }) =>
+      withoutInterval(transactions(job.get('three')) / transactions(job.get('releasedThree'))),
     ),
   }
 }
@@ -124,7 +131,11 @@ function compareSizes(growths: readonly Growth[]): Row {
   const grown = ({ samples }: Growth) =>
     (samples.at(-1)?.bytes ?? NaN) / (samples[Math.floor(samples.length / 2)]?.bytes ?? NaN)
   const label = 'store size with pruning, at the end against halfway'
-  return { label, limit: FLAT, ratios: growths.map(grown) }
+  return { label, limit: FLAT, ratios: growths.map(grown).map(withoutInterval) }
+}
+
+function withoutInterval(value: number): Ratio {
+  return { value, text: number(value, 2) }
 }
 
 function details(costs: StoreCosts, isShown: (fleet: string) => boolean): string {
