@@ -1,4 +1,4 @@
-/** What test/simulation/known-bad.ts needs of http-proxy 1.18.1, which carries no types of its own. */
+/** What test/simulation/torture/broken/known-bad.ts needs of http-proxy 1.18.1, which carries no types of its own. */
 declare module 'http-proxy-original' {
   import type { EventEmitter } from 'node:events'
   import type {

@@ -41,7 +41,7 @@ async function runProgram(program: string, ...args: string[]): Promise<string> {
   return (await exec(program, args, { maxBuffer: 64 * 1024 * 1024 })).stdout
 }
 
-/** Resolves when containerd runs in the guest. `folder` gets its disk and the log of its console. */
+/** Resolves when containerd runs in the guest. `folder` gets its disk. */
 export async function bootGuest(
   t: Lifetime,
   folder: string,

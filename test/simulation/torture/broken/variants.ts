@@ -8,7 +8,7 @@ import type { Builders } from '../../../../src/server/builders.ts'
 import type { Store, Raise, Raised } from '../../../../src/store/store.ts'
 import type { Token } from '../../../../src/base/token.ts'
 import { withCalls, withStore } from '../../../support/store.ts'
-import { createKnownBad } from '../../known-bad.ts'
+import { createKnownBad } from './known-bad.ts'
 import {
   evictedUnsettled,
   forgettingOlder,

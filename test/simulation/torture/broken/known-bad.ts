@@ -5,13 +5,13 @@ import {
   type OutgoingHttpHeaders,
 } from 'node:http'
 import httpProxy from 'http-proxy-original'
-import type { Facts } from '../../src/base/outcome.ts'
+import type { Facts } from '../../../../src/base/outcome.ts'
 import type {
   Exchange,
   Forwarder,
   ForwardSettings,
   Outgoing,
-} from '../../src/proxy/upstream/exchange.ts'
+} from '../../../../src/proxy/upstream/exchange.ts'
 
 /**
  * A forwarder over http-proxy 1.18.1, to replace src/proxy/upstream/http1/forward.ts. It is what a careful
