@@ -82,7 +82,8 @@ const FOR_REQUESTS: Header[] = [
   ['Max-Forwards', '5'],
   ['TE', 'trailers'],
 ]
-const CRLF = ['\r\n']
+type LineEnds = readonly [string, ...string[]]
+const CRLF: LineEnds = ['\r\n']
 const PHRASES = ['OK', '', 'Tr\xe8s  bien'] as const
 
 /** A case depends only on the seed and its id. */
@@ -129,7 +130,7 @@ function request(random: Random, { id, method, isWebSocket }: Kind): Script {
 function response(random: Random, { method, isWebSocket }: Kind): Script {
   const lineOf = (status: number) => `HTTP/1.1 ${status} ${random.pick(PHRASES)}`
   // A CGI script ends its lines with LF, and its server may add some with CRLF.
-  const ends = isWebSocket ? CRLF : random.pick([CRLF, CRLF, ['\n'], ['\n', '\r\n']])
+  const ends = isWebSocket ? CRLF : random.pick<LineEnds>([CRLF, CRLF, ['\n'], ['\n', '\r\n']])
   const interim = listOf(random, random.chance(1 / 4) ? 2 : 0, () => ({
     text: section(random, lineOf(random.pick([102, 103])), someHeaders(random), ends),
   }))
