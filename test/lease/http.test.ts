@@ -602,7 +602,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
   const metrics = createMetrics({ ...gauges, leases: undefined })
   const whenNamed = () => Promise.resolve(true)
   const clients = new Clients(() => [])
-  const events = reportLeaseApi({
+  const apiEvents = reportLeaseApi({
     scopes,
     clients,
     metrics,
@@ -616,7 +616,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
     history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
   })
   const service = createLeaseEndpoint(
-    { leases, scopes, whenNamed, seals, clients, log, events },
+    { leases, scopes, whenNamed, seals, clients, log, events: apiEvents },
     () => ({ ...configured(proxy), clientTimeoutMs: 1_000, permissions: undefined, legacy: [] }),
   )
   await replica.start(fence)
