@@ -47,10 +47,7 @@ const NODE_FLAGS = ['--enable-source-maps']
 /** c8 selects among the compiled files, and reports their sources. In a bundle, code that was left out would count as run. */
 const C8 = [
   'node_modules/c8/bin/c8.js',
-  '--all',
-  '--src=build/src',
   '--include=build/src/**/*.js',
-  '--exclude=build/src/page/**',
   '--exclude=build/src/**/worker.js',
   '--merge-async',
   '--reporter=text',
