@@ -116,7 +116,7 @@ test('a reader that goes away ends the demo without a word', async (t) => {
 async function demoWith(t: TestContext, cli: string): Promise<string> {
   const folder = await temporaryFolder(t)
   const tests = path.resolve(DEMO, '../../..')
-  for (const part of ['tools/demo', 'support/stopped.js']) {
+  for (const part of ['tools/demo', 'support/poll.js', 'support/stopped.js']) {
     await cp(path.join(tests, part), path.join(folder, 'build/test', part), { recursive: true })
   }
   await mkdir(path.join(folder, 'dist'))
