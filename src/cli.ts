@@ -2,6 +2,7 @@
 /** The entry point. Handles signals and exit codes; `src/cli/program.ts` defines the commands. */
 import { constants } from 'node:os'
 import { isatty } from 'node:tty'
+import { messageOf } from './base/errors.ts'
 import type { Hooks, Host } from './cli/host.ts'
 import { originOf } from './telemetry/failure.ts'
 import { startStoreThread } from './store/sqlite/thread.ts'
@@ -75,7 +76,7 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 })
 
 process.on('uncaughtException', (error: unknown) => {
-  const message = (error instanceof Error ? error.message : String(error)).replace(/\s*\n\s*/g, ' ')
+  const message = messageOf(error).replace(/\s*\n\s*/g, ' ')
   const describe = async () => {
     const at = await originOf(error)
     return `stopped by an unexpected error: ${message}${at === undefined ? '' : ` (${at})`}`

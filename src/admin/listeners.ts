@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import { connect } from 'node:net'
 import { resolve } from 'node:path'
-import { asError, codeOf } from '../base/errors.ts'
+import { codeOf, messageOf } from '../base/errors.ts'
 import { makeFolder } from '../base/folder.ts'
 import { ListenError, listen } from '../http/net/sockets.ts'
 import { shortSocketPath } from './socket-path.ts'
@@ -35,7 +35,7 @@ export class AdminListeners {
   /** Creates the socket in `folder`. Rejects with a message for the operator. */
   async openSocket(folder: string, { isAbsolute = false } = {}): Promise<void> {
     await makeFolder(resolve(folder)).catch((error: unknown) => {
-      throw new ListenError(`cannot create the directory ${folder} (${asError(error).message})`)
+      throw new ListenError(`cannot create the directory ${folder} (${messageOf(error)})`)
     })
     // A slow disk may respond only after the stop, when the next process needs the path.
     if (!this.#isClosed) await this.#listenIn(folder, isAbsolute)

@@ -1,7 +1,7 @@
 import { access, constants } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
 import { within, type Clock } from '../base/clock.ts'
-import { asError } from '../base/errors.ts'
+import { messageOf } from '../base/errors.ts'
 import { FOLDER_WITHIN_MS } from '../base/folder.ts'
 import { PAGE } from '../base/paths.ts'
 import { largestBufferBytes } from '../config/buffer.ts'
@@ -73,7 +73,7 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
           { event: 'admin_socket_missing', err: error },
           message,
           {
-            cause: `${message} (${asError(error).message})`,
+            cause: `${message} (${messageOf(error)})`,
           },
         )
       }

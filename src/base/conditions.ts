@@ -3,6 +3,7 @@
  * `test/server/log-events.slow.test.ts` accounts for the warnings that are logged in another way.
  */
 import { monotonicClock, within } from './clock.ts'
+import { NIGHTLY_MS } from './duration.ts'
 import type { Log } from './log.ts'
 
 /** A raised condition, as replicas report it to each other. All values are JSON, and times are ms since 1970. */
@@ -22,11 +23,9 @@ interface Definition {
 }
 
 interface Rule extends Definition {
-  /** It is not checked again, so it ends `EXPIRES_AFTER_MS` after it was last raised. */
+  /** It is not checked again, so it ends `NIGHTLY_MS` after it was last raised. */
   readonly expires?: true
 }
-
-export const EXPIRES_AFTER_MS = 26 * 3_600_000
 
 const CHECKED_AT_START = 'Correct it, and restart the proxy. Otherwise this ends after 26 hours.'
 
@@ -225,7 +224,7 @@ export class Conditions {
     const [key, now] = [`${code} ${subject}`, Date.now()]
     const since = details.since ?? this.#raised.get(key)?.condition.since ?? now
     const condition = { event: line.event, ...definition, cause, since }
-    this.#raised.set(key, { code, condition, endsAt: expires ? now + EXPIRES_AFTER_MS : Infinity })
+    this.#raised.set(key, { code, condition, endsAt: expires ? now + NIGHTLY_MS : Infinity })
   }
 
   /** Without a subject, it clears all conditions with this code. */

@@ -6,6 +6,9 @@ export { parsePeriod }
 /** Node's timers hold at most 2^31 − 1 ms. A longer delay would end at once. */
 export const MAX_DURATION_MS = 596 * UNITS.h
 
+/** A nightly job comes again within this time. So evidence counts for this long, and is still there the next morning. */
+export const NIGHTLY_MS = 26 * UNITS.h
+
 /** Milliseconds; undefined if `text` is not a duration, or is longer than a timer can hold. */
 export function parseDuration(text: string): number | undefined {
   const ms = parsePeriod(text)

@@ -2,6 +2,10 @@ export function asError(thrown: unknown): Error {
   return thrown instanceof Error ? thrown : new Error(String(thrown))
 }
 
+export function messageOf(thrown: unknown): string {
+  return asError(thrown).message
+}
+
 /** Node's or SQLite's error code, or PostgreSQL's SQLSTATE. */
 export function codeOf(error: unknown): string | undefined {
   return error instanceof Error && 'code' in error ? String(error.code) : undefined

@@ -1,12 +1,35 @@
 /** The groups, and their items, keep the order of `items`. */
-export function groupBy<T>(items: Iterable<T>, keyOf: (item: T) => string): [T, ...T[]][] {
-  const groups = new Map<string, [T, ...T[]]>()
+export function groupBy<T>(items: Iterable<T>, keyOf: (item: T) => unknown): [T, ...T[]][] {
+  return [...groupsByKey(items, keyOf).values()]
+}
+
+/** As `Map.groupBy`, which Node 20 lacks. */
+export function groupsByKey<T, Key>(
+  items: Iterable<T>,
+  keyOf: (item: T) => Key,
+): Map<Key, [T, ...T[]]> {
+  const groups = new Map<Key, [T, ...T[]]>()
   for (const item of items) {
-    const group = groups.get(keyOf(item))
-    if (group === undefined) groups.set(keyOf(item), [item])
+    const key = keyOf(item)
+    const group = groups.get(key)
+    if (group === undefined) groups.set(key, [item])
     else group.push(item)
   }
-  return [...groups.values()]
+  return groups
+}
+
+/** The first item of each key, then the second of each, and so on. Each round keeps the order of `items`. */
+export function roundRobin<T>(items: Iterable<T>, keyOf: (item: T) => unknown): T[] {
+  const rounds: T[][] = []
+  const counts = new Map<unknown, number>()
+  for (const item of items) {
+    const key = keyOf(item)
+    const count = counts.get(key) ?? 0
+    counts.set(key, count + 1)
+    const round = (rounds[count] ??= [])
+    round.push(item)
+  }
+  return rounds.flat()
 }
 
 export function sumBy<T>(items: readonly T[], valueOf: (item: T) => number): number {

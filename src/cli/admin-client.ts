@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { SOCKET, shortSocketPath } from '../admin/socket-path.ts'
 import type { Problem } from '../admin/views.ts'
-import { codeOf } from '../base/errors.ts'
+import { codeOf, messageOf } from '../base/errors.ts'
 import type { DataFolder } from '../config/config.ts'
 
 /** Nothing was done. `message` tells an operator why, and what to do. */
@@ -104,7 +104,7 @@ export class AdminClient {
       default:
         return error instanceof TimeoutError
           ? `the proxy has not responded for ${timeoutMs / 1000} s. It may be overloaded, or its disk may hang: see its log, and /metrics on its admin port`
-          : `${socket} cannot be used: ${reasonOf(error)}`
+          : `${socket} cannot be used: ${messageOf(error)}`
     }
   }
 
@@ -119,7 +119,7 @@ export class AdminClient {
 export async function readJson(response: IncomingMessage): Promise<unknown> {
   const json = await text(response).catch((error: unknown) => {
     throw new CommandError(
-      `the proxy aborted its response (${reasonOf(error)}); it may have stopped. Try again`,
+      `the proxy aborted its response (${messageOf(error)}); it may have stopped. Try again`,
     )
   })
   return JSON.parse(json)
@@ -159,8 +159,4 @@ async function problemIn(response: IncomingMessage): Promise<Problem> {
     // Not from the proxy, or cut short.
   }
   return { title: `The proxy responded with ${status}`, detail: 'See its log.', status }
-}
-
-export function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error)
 }

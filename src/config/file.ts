@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import { Composer, LineCounter, isMap, isNode, isScalar, visit } from 'yaml'
 import type { Document } from 'yaml'
-import { asError, codeOf } from '../base/errors.ts'
+import { codeOf, messageOf } from '../base/errors.ts'
 import { MAX_FILE_BYTES } from '../base/regular-file.ts'
 import { readTextFile } from '../base/text-file.ts'
 import type { ConfigError } from './errors.ts'
@@ -62,7 +62,7 @@ function tryParse(name: string, text: string, isLenient: boolean): ReturnType<ty
   try {
     return parse(name, text, isLenient)
   } catch (error) {
-    return { errors: [errorAt(name, asError(error).message)] }
+    return { errors: [errorAt(name, messageOf(error))] }
   }
 }
 
@@ -155,6 +155,6 @@ function reasonOf(error: unknown): string {
     case 'EISDIR':
       return 'is a directory'
     default:
-      return `cannot be read: ${asError(error).message}`
+      return `cannot be read: ${messageOf(error)}`
   }
 }

@@ -6,6 +6,7 @@
  * segments.
  */
 import { RE2JS } from 're2js'
+import { messageOf } from '../base/errors.ts'
 import { memoize } from '../base/memoize.ts'
 import { findPlaceholder } from './placeholders.ts'
 
@@ -300,7 +301,7 @@ export function valuesLike(expression: string, ignoreCase = false): Values | Pat
       read: (text) => (text.length <= LONGEST && compiled.testExact(text) ? text : undefined),
     }
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error)
+    const reason = messageOf(error)
     return { error: `must be a regular expression in the syntax of RE2: ${reason}` }
   }
 }

@@ -1,4 +1,4 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { IncomingMessage, OutgoingMessage, ServerResponse } from 'node:http'
 
 /** An unread body up to this size is read and discarded, so that its connection can be reused. */
 const WORTH_READING = 64 * 1024
@@ -29,4 +29,9 @@ export function discardBody(req: IncomingMessage, res: ServerResponse): void {
       req.once('close', () => clearTimeout(timer))
     })
   })
+}
+
+/** Sends the head before there is a body. `flushHeaders` would encode it as UTF-8. */
+export function flushHead(message: OutgoingMessage): void {
+  message.write('', 'latin1')
 }

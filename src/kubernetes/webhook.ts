@@ -6,6 +6,7 @@
 import fastify, { type FastifyInstance } from 'fastify'
 import { Counter, Gauge, Registry, collectDefaultMetrics } from 'prom-client'
 import * as z from 'zod'
+import { messageOf } from '../base/errors.ts'
 import { CertificateError, expiryOf, readPem, watchPem } from '../http/net/certificate.ts'
 import { Conditions } from '../base/conditions.ts'
 import type { Log } from '../base/log.ts'
@@ -278,8 +279,4 @@ function logResponse(
   }
   if (refusal === undefined) log.info({ ...about, warnings }, result)
   else log.warn({ ...about, reason: refusal.message }, 'refused')
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error)
 }

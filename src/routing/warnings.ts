@@ -1,4 +1,5 @@
 /** Warns of routes that are valid, but probably not what the user meant. Pure. */
+import { groupsByKey } from '../base/lists.ts'
 import { coversMethods, type Config } from '../config/config.ts'
 import { configWarnings } from '../config/warnings.ts'
 import { declaredWarnings } from './declared-warnings.ts'
@@ -48,10 +49,10 @@ export function nestedScopes({ all }: Routes): string[] {
     (route, i) => route.config.declare?.map((text) => templateOf(route, i, text)) ?? [],
   )
   const parents = own.filter(({ route, sample }) => sample.includes(ANYTHING) || deletes(route))
-  const byName = groupBy(distinct(parents), segmentsOf)
-  const byPath = groupBy(
+  const byName = groupsByKey(distinct(parents), (parent) => keyOf(segmentsOf(parent)))
+  const byPath = groupsByKey(
     parents.filter(({ route }) => deletes(route)),
-    ({ route }) => sampleOf(route.shape),
+    ({ route }) => keyOf(sampleOf(route.shape)),
   )
   // Pairs of a parent and a child that its DELETE declares.
   const guarded = new Set(
@@ -110,18 +111,6 @@ function segmentsOf({ sample }: Template): string[] {
     .replace(FORMAT, '')
     .split(SEPARATOR)
     .filter((segment) => segment !== '')
-}
-
-function groupBy(
-  templates: readonly Template[],
-  pathOf: (template: Template) => readonly string[],
-): Map<string, Template[]> {
-  const groups = new Map<string, Template[]>()
-  for (const template of templates) {
-    const key = keyOf(pathOf(template))
-    groups.set(key, [...(groups.get(key) ?? []), template])
-  }
-  return groups
 }
 
 /** The keys of all prefixes but the empty one and the whole. */

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Conditions } from '../base/conditions.ts'
-import { asError, codeOf } from '../base/errors.ts'
+import { codeOf, messageOf } from '../base/errors.ts'
 import { readRegularFile } from '../base/regular-file.ts'
 import type { Config } from '../config/config.ts'
 import { digestOf, type ClientKeys } from '../http/permissions.ts'
@@ -54,7 +54,7 @@ async function readKeyFile(path: string): Promise<KeyFile> {
     return parseKeys(await readRegularFile(path))
   } catch (error) {
     if (codeOf(error) === 'ENOENT') return { digests: [], error: 'does not exist' }
-    return { error: `cannot be read: ${asError(error).message}` }
+    return { error: `cannot be read: ${messageOf(error)}` }
   }
 }
 

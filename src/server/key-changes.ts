@@ -1,10 +1,10 @@
 /** Notices that an SQLite store has another sealing key than at the last start. No token of the earlier key can pass. */
 import { createHash, randomBytes } from 'node:crypto'
 import * as z from 'zod'
+import { NIGHTLY_MS } from '../base/duration.ts'
 import type { Config } from '../config/config.ts'
 import { KEY_BYTES, type Store } from '../store/store.ts'
 import type { History } from '../telemetry/history/history.ts'
-import { NIGHTLY_MS } from '../telemetry/records/types.ts'
 import { SavedState } from './saved-state.ts'
 
 /** Times are ms since 1970. */

@@ -4,11 +4,11 @@
  */
 import * as z from 'zod'
 import type { PossibleLoss } from '../admin/findings/evidence.ts'
+import { NIGHTLY_MS } from '../base/duration.ts'
 import { formatToken, parseToken } from '../base/token.ts'
 import { isByHand } from '../store/metadata.ts'
 import type { MarkRow, Store } from '../store/store.ts'
 import type { History } from '../telemetry/history/history.ts'
-import { NIGHTLY_MS } from '../telemetry/records/types.ts'
 import { findTooLow, type Expected } from './low-marks.ts'
 import { SavedState } from './saved-state.ts'
 

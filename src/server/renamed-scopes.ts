@@ -5,7 +5,8 @@
  * another scope, whose mark is below its token. So a new route, or any change that keeps the names, raises nothing.
  */
 import * as z from 'zod'
-import { ALREADY_LOGGED, EXPIRES_AFTER_MS, type Conditions } from '../base/conditions.ts'
+import { ALREADY_LOGGED, type Conditions } from '../base/conditions.ts'
+import { NIGHTLY_MS } from '../base/duration.ts'
 import { unique } from '../base/lists.ts'
 import { formatToken, highest, parseToken, type Token } from '../base/token.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
@@ -76,7 +77,7 @@ export class RenameCheck {
       await this.#compare(snapshot)
       this.#compared = snapshot.config
     } else if (wasRaised) this.#affected = (await this.#renamed?.recheck()) ?? []
-    if (Date.now() - this.#renamedAt >= EXPIRES_AFTER_MS) this.#affected = []
+    if (Date.now() - this.#renamedAt >= NIGHTLY_MS) this.#affected = []
     // A reload has a log line of its own.
     this.#report(wasRaised || snapshot.config !== this.#atStart)
   }
@@ -90,7 +91,7 @@ export class RenameCheck {
     const before = await this.#saved.load()
     const naming = nextNaming(before, snapshot, now)
     const hasChanged = JSON.stringify(before?.names) !== JSON.stringify(naming.names)
-    const isOpen = now - naming.renamedAt < EXPIRES_AFTER_MS
+    const isOpen = now - naming.renamedAt < NIGHTLY_MS
     // A sealed token is valid only under the name that it was issued for.
     const mayAffect = (hasChanged || isOpen) && !hasOnlySealedTokens(snapshot.config)
     this.#renamedAt = isOpen ? naming.renamedAt : now
@@ -210,12 +211,12 @@ function nextNaming(
   if (before === undefined)
     return {
       ...current,
-      since: Math.max(0, now - EXPIRES_AFTER_MS),
+      since: Math.max(0, now - NIGHTLY_MS),
       observedUntil: {},
       renamedAt: 0,
     }
   const { renamedAt } = before
-  const hasExpired = now - renamedAt >= EXPIRES_AFTER_MS
+  const hasExpired = now - renamedAt >= NIGHTLY_MS
   const since = Math.max(before.since, hasExpired ? renamedAt : 0)
   const observed = Object.fromEntries(before.observing.map((route) => [route, now]))
   return {

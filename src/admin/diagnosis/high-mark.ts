@@ -4,10 +4,10 @@
  * A stale worker repeats one token, which is a few steps below the mark. Under a wrong mark, new owners come
  * with ever higher tokens, and all are still far below it.
  */
+import { NIGHTLY_MS } from '../../base/duration.ts'
 import { unique } from '../../base/lists.ts'
 import { parseToken, splitToken, type Token } from '../../base/token.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import { NIGHTLY_MS } from '../../telemetry/records/types.ts'
 import type { ScopeView } from '../views.ts'
 import { MINUTE } from '../words.ts'
 import { OBSERVED } from './entries.ts'

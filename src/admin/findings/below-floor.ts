@@ -1,6 +1,6 @@
 /** The finding that the floor of a prune refuses writes. Pure. */
+import { NIGHTLY_MS } from '../../base/duration.ts'
 import { unique } from '../../base/lists.ts'
-import { NIGHTLY_MS } from '../../telemetry/records/types.ts'
 import { isoTime, type Recorded } from './evidence.ts'
 import type { Finding } from './finding.ts'
 

@@ -1,17 +1,13 @@
 /** All that findings are drawn from. */
 import type { Condition } from '../../base/conditions.ts'
+import { NIGHTLY_MS } from '../../base/duration.ts'
 import { groupBy, maxBy } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
 import type { OtherSession } from '../../fence/replica/status.ts'
 import type { reportFencing } from '../../routing/fencing-settings.ts'
 import type { Routes } from '../../routing/route.ts'
 import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import {
-  NIGHTLY_MS,
-  type Example,
-  type Records,
-  type RouteRecord,
-} from '../../telemetry/records/types.ts'
+import type { Example, Records, RouteRecord } from '../../telemetry/records/types.ts'
 import type { ReplicaView, ScopeView, Settings } from '../views.ts'
 import type { WriteExample, Writer } from './finding.ts'
 import type { ForwardedStale } from './wrong-marks.ts'

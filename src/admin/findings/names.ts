@@ -1,4 +1,5 @@
 /** The names that writes declare: which are in use, and whether two of them change one URL. Pure. */
+import { NIGHTLY_MS } from '../../base/duration.ts'
 import { groupBy, sumBy } from '../../base/lists.ts'
 import { readablePath } from '../../http/target.ts'
 import { declaredScope } from '../../routing/declared.ts'
@@ -7,7 +8,7 @@ import { pathNamesResource } from '../../routing/resource-path.ts'
 import type { Routes } from '../../routing/route.ts'
 import type { CompiledRoute } from '../../routing/scope.ts'
 import { areInConflict, MAX_CONFLICTS, pairOf } from '../../telemetry/records/names.ts'
-import { NIGHTLY_MS, type Change, type Conflict } from '../../telemetry/records/types.ts'
+import type { Change, Conflict } from '../../telemetry/records/types.ts'
 import { isoTime, type Recorded } from './evidence.ts'
 import type { Finding, NamedWrite, NameView } from './finding.ts'
 

@@ -1,5 +1,5 @@
 /** Findings about the writes that were refused, or would be if their route enforced. Pure. */
-import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
+import { groupBy, maxBy, roundRobin, sumBy, unique } from '../../base/lists.ts'
 import { isReadOnly, readingWord } from '../../base/methods.ts'
 import { MAX_SUGGESTIONS } from '../../routing/suggest/draft.ts'
 import { suggestPassing } from '../../routing/suggest/reads.ts'
@@ -11,6 +11,7 @@ import {
   OVERLAPPED,
   STALE,
   TRANSIENT,
+  type Example,
   type Mode,
   type RefusalGroup,
 } from '../../telemetry/records/types.ts'
@@ -106,12 +107,11 @@ function findUncorrected(groups: Alike): WriteExample[] {
   const distinct = groupBy(open, ({ example }) => `${example.sender}\n${requestKey(example)}`).map(
     ([group]) => group.example,
   )
+  const programOf = ({ sender, userAgent }: Example) => `${sender}\n${userAgent}`
   // The programs take turns, so that one with many paths hides no other.
-  return groupBy(distinct, ({ sender, userAgent }) => `${sender}\n${userAgent}`)
-    .flatMap((ofProgram) => ofProgram.map((example, turn) => ({ example, turn })))
-    .sort((a, b) => a.turn - b.turn)
+  return roundRobin(groupBy(distinct, programOf).flat(), programOf)
     .slice(0, MAX_UNCORRECTED)
-    .map(({ example }) => showExample(example))
+    .map((example) => showExample(example))
 }
 
 /** Verifying a suggestion takes time on the event loop. The other writes get theirs once these have a route. */

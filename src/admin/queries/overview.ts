@@ -1,4 +1,5 @@
 /** Gathers the evidence for `GET /overview`, from the store, the history and all replicas. */
+import { NIGHTLY_MS } from '../../base/duration.ts'
 import type { Log } from '../../base/log.ts'
 import { version } from '../../base/version.ts'
 import { formatUpstream, type Config } from '../../config/config.ts'
@@ -9,7 +10,6 @@ import {
   type HistoryEntry,
   type HistoryEvent,
 } from '../../telemetry/history/history.ts'
-import { NIGHTLY_MS } from '../../telemetry/records/types.ts'
 import { highMarkOf, suspectsIn } from '../diagnosis/high-mark.ts'
 import { conclude } from '../findings/conclude.ts'
 import type { Evidence } from '../findings/evidence.ts'

@@ -1,9 +1,9 @@
 /** What is observed, and when to enforce. */
 import { unique } from '../../base/lists.ts'
-import { mayRejectHost } from '../../base/statuses.ts'
 import { capitalized } from '../../base/text.ts'
 import type { Advice } from '../diagnosis/advice.ts'
 import type { Finding, NotEnforcing } from '../findings/finding.ts'
+import { mayRejectHost } from '../../http/headers.ts'
 import type { Overview } from '../views.ts'
 import { ago, countOf, counted, listFirst, thousands, zonedTime } from '../words.ts'
 import { SAME_PLACE, serveCommand } from './commands.ts'

@@ -1,5 +1,5 @@
 /** The table of routes in words. It stays short, whatever clients have sent. */
-import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
+import { groupBy, maxBy, roundRobin, sumBy } from '../../base/lists.ts'
 import type { RefusalView, RouteView } from '../findings/finding.ts'
 import { ago, countOf, duration, readable, thousands } from '../words.ts'
 import { nameReason, nameRequest, nameSender, nameUserAgent } from './wording.ts'
@@ -90,14 +90,12 @@ function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] 
     .filter(({ isRest }) => !isRest)
     .toSorted((a, b) => a.since.localeCompare(b.since))
   const senders = groupBy(listed, ({ sender }) => sender).map(byProgram)
-  const shown = senders
-    .flatMap((ofSender, i) => {
-      const fromEnd = Math.min(i, senders.length - 1 - i)
-      return ofSender.map((row, turn) => ({ row, turn, fromEnd }))
-    })
-    .sort((a, b) => a.turn - b.turn || a.fromEnd - b.fromEnd)
+  const outermostFirst = senders
+    .map((ofSender, i) => ({ ofSender, fromEnd: Math.min(i, senders.length - 1 - i) }))
+    .sort((a, b) => a.fromEnd - b.fromEnd)
+    .flatMap(({ ofSender }) => ofSender)
+  const shown = roundRobin(outermostFirst, ({ sender }) => sender)
     .slice(0, limit)
-    .map(({ row }) => row)
     .sort((a, b) => b.count - a.count)
   const others = rows.filter((row) => !shown.includes(row))
   const last = maxBy(others, ({ until }) => Date.parse(until))
@@ -108,10 +106,8 @@ function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] 
 
 /** The programs of one sender take turns, too. */
 function byProgram(rows: readonly RefusalView[]): RefusalView[] {
-  return groupBy(rows, ({ userAgent = '' }) => userAgent)
-    .flatMap((ofProgram) => ofProgram.map((row, turn) => ({ row, turn })))
-    .sort((a, b) => a.turn - b.turn)
-    .map(({ row }) => row)
+  const programOf = ({ userAgent = '' }: RefusalView) => userAgent
+  return roundRobin(groupBy(rows, programOf).flat(), programOf)
 }
 
 function describeRow(row: RefusalView, { mode }: RouteView, now: number): RowLine {

@@ -4,9 +4,9 @@ import { link, lstat, open, rename, rm, type FileHandle } from 'node:fs/promises
 import type { IncomingMessage } from 'node:http'
 import { basename, dirname, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
-import { codeOf } from '../../base/errors.ts'
+import { codeOf, messageOf } from '../../base/errors.ts'
 import { findUnexpanded, refusalOf } from '../../config/unexpanded.ts'
-import { CommandError, reasonOf } from '../admin-client.ts'
+import { CommandError } from '../admin-client.ts'
 
 export interface BackupHost {
   /** Calls `clean` when the process exits. */
@@ -94,6 +94,6 @@ function explain(error: unknown): string {
     case 'ERR_STREAM_PREMATURE_CLOSE':
       return 'the proxy aborted the transfer; it may have stopped. Try again'
     default:
-      return reasonOf(error)
+      return messageOf(error)
   }
 }

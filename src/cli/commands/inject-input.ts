@@ -3,7 +3,7 @@ import { isUtf8, transcode } from 'node:buffer'
 import { createReadStream, existsSync } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { codeOf } from '../../base/errors.ts'
+import { codeOf, messageOf } from '../../base/errors.ts'
 import { encodingOf } from '../../base/text-file.ts'
 import { MAX_INPUT_BYTES } from '../../kubernetes/text/limits.ts'
 import type { Input } from '../../kubernetes/text/objects.ts'
@@ -84,6 +84,6 @@ function reasonOf(error: unknown): string {
     case 'EACCES':
       return 'may not be read by this user; grant read permission, or pipe it in with -f -'
     default:
-      return `cannot be read: ${error instanceof Error ? error.message : String(error)}`
+      return `cannot be read: ${messageOf(error)}`
   }
 }

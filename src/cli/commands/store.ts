@@ -140,13 +140,6 @@ function formatUtc(epochMs: number): string {
   return `${new Date(epochMs).toISOString().slice(0, 19).replace('T', ' ')} UTC`
 }
 
-/** How to back up a store that replicas share. */
-export function backupOf(store: SharedStoreConfig): string {
-  return store.type === 'postgres'
-    ? `the marks are in PostgreSQL; back them up with its own tools, as the owner of the schema: pg_dump --format=custom --schema=${store.schema}`
-    : 'the marks are in etcd; back them up with its own tool: etcdctl snapshot save FILE'
-}
-
 function restoreOf(store: SharedStoreConfig): string {
   const tool =
     store.type === 'postgres'

@@ -6,7 +6,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
-import { codeOf } from '../../base/errors.ts'
+import { codeOf, messageOf } from '../../base/errors.ts'
 import type { Conditions } from '../../base/conditions.ts'
 import { readRegularFile } from '../../base/regular-file.ts'
 
@@ -111,10 +111,6 @@ function whyUnread(error: unknown): string {
     default:
       return `cannot be read: ${messageOf(error)}`
   }
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error)
 }
 
 /** When a certificate expires, in seconds since 1970. */

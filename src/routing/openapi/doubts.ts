@@ -2,13 +2,13 @@
  * Finds writes that may reach one resource, and that the routes give different scopes. `init` asks about them, and
  * `check` warns. A description cannot prove that they do, so they are no findings. Pure.
  */
+import { groupBy } from '../../base/lists.ts'
 import { READS } from '../../config/config.ts'
 import { coversMethod, type Routes } from '../route.ts'
 import type { CompiledRoute } from '../scope.ts'
 import { fold, spanIn, valueIn } from '../shape.ts'
 import { isLiteral, routeTypeOf, type Operation, type Variable } from './operation.ts'
 import {
-  groupBy,
   keyOf,
   patternOf,
   prefixOf,

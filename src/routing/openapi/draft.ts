@@ -1,4 +1,5 @@
 /** Drafts routes for the writes of an API. It fences all of them, and notes what only the user can decide. Pure. */
+import { groupBy } from '../../base/lists.ts'
 import { READS, type Route } from '../../config/config.ts'
 import { parsePath } from '../../config/pattern.ts'
 import { readPath } from '../../http/target.ts'
@@ -13,7 +14,6 @@ import {
   type Variable,
 } from './operation.ts'
 import {
-  groupBy,
   patternOf,
   prefixOf,
   resourcesOf,

@@ -3,6 +3,7 @@
  * follow directly, as in `/repos/{owner}/{repo}`. Everything below it shares its scope, because the
  * DELETE of a parent usually removes the children. Pure.
  */
+import { groupBy } from '../../base/lists.ts'
 import { READS } from '../../config/config.ts'
 import {
   isLiteral,
@@ -140,17 +141,6 @@ function isAction(one: Collection, withVerbs: ReadonlySet<string>): boolean {
   if (subjectOf(one.id[0]?.name ?? '') === noun && !/^by|name|slug|key/i.test(last)) return true
   const isCollection = isPlural(last) && isIdName(one.id[0]?.name ?? '')
   return !isCollection && withVerbs.has(siblingKey(one))
-}
-
-export function groupBy<T>(items: readonly T[], by: (item: T) => unknown): [T, ...T[]][] {
-  const groups = new Map<unknown, [T, ...T[]]>()
-  for (const item of items) {
-    const key = by(item)
-    const group = groups.get(key)
-    if (group === undefined) groups.set(key, [item])
-    else group.push(item)
-  }
-  return [...groups.values()]
 }
 
 /** The literal segments before the first parameter. */

@@ -1,6 +1,6 @@
 /** Reads one file of an API description, and finds the positions of its values for error messages. */
 import { EVENT_ID, YAMLException, getScalarValue, parseEvents, type Event } from 'js-yaml'
-import { asError } from '../../base/errors.ts'
+import { messageOf } from '../../base/errors.ts'
 import { readTextFile } from '../../base/text-file.ts'
 import { isMapping } from '../../config/shape.ts'
 import { plainWhitespace } from '../../config/whitespace.ts'
@@ -42,7 +42,7 @@ export function readSource(name: string): Source {
   try {
     text = readTextFile(name, MAX_BYTES)
   } catch (error) {
-    throw new DescriptionError(`${name} cannot be read: ${asError(error).message}`)
+    throw new DescriptionError(`${name} cannot be read: ${messageOf(error)}`)
   }
   const tokens = countTokens(text)
   const tooLarge = `${name}: has more than the limit of ${MAX_TOKENS.yaml} tokens in YAML, or ${MAX_TOKENS.json} in JSON; remove its examples and schemas`
@@ -51,7 +51,7 @@ export function readSource(name: string): Source {
     return { name, text, value: JSON.parse(text) }
   } catch (error) {
     if (tokens > MAX_TOKENS.yaml) {
-      const invalid = `${name}: not valid JSON: ${asError(error).message}`
+      const invalid = `${name}: not valid JSON: ${messageOf(error)}`
       throw new DescriptionError(/^\s*\{/.test(text) ? invalid : tooLarge)
     }
     // The YAML parser also finds the place of an error in JSON.

@@ -3,7 +3,7 @@ import { open } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Database } from 'better-sqlite3'
-import { codeOf } from '../../base/errors.ts'
+import { codeOf, messageOf } from '../../base/errors.ts'
 import { StoreError } from '../store.ts'
 import { SET_COMPLETE } from './complete.ts'
 import { draftOf, fsyncPath, MODE, nameDraft, removeDraft } from './file.ts'
@@ -73,7 +73,7 @@ function alreadyExists(path: string): string {
 }
 
 function explain(error: unknown, path: string): string {
-  const cause = error instanceof Error ? error.message : String(error)
+  const cause = messageOf(error)
   switch (codeOf(error)) {
     case 'SQLITE_FULL':
     case 'ENOSPC':

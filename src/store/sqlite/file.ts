@@ -20,7 +20,7 @@ import {
 } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
-import { codeOf } from '../../base/errors.ts'
+import { codeOf, messageOf } from '../../base/errors.ts'
 import { makeFolderSync } from '../../base/folder.ts'
 import { retain } from '../../base/sqlite-objects.ts'
 import { DiskError, LockedError, StoreError } from '../store.ts'
@@ -375,7 +375,7 @@ export function reserveWal(path: string): void {
 /** Tells an operator what happened to the store at `path`, and what to do. */
 export function explain(error: unknown, path: string): string {
   const code = codeOf(error)
-  const message = error instanceof Error ? error.message : String(error)
+  const message = messageOf(error)
   const prefix = `${code ?? 'unexpected'}: `
   const cause = message.startsWith(prefix) ? message : prefix + message
   switch (code?.replace(/^(SQLITE_[A-Z]+)_.*$/, '$1')) {

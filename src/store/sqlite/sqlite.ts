@@ -1,4 +1,5 @@
 import type { Worker } from 'node:worker_threads'
+import { messageOf } from '../../base/errors.ts'
 import type { Token } from '../../base/token.ts'
 import type { Maintenance } from '../maintenance.ts'
 import { pages } from '../pages.ts'
@@ -271,6 +272,6 @@ function tupleOf({ scope, to, oldest, rises, spentBy, by }: Raise): RaiseTuple {
 }
 
 function deathOf(cause: unknown): StoreError {
-  const why = cause instanceof Error ? cause.message : String(cause)
+  const why = messageOf(cause)
   return new StoreError(`the thread of the store died, restart the process (${why})`)
 }

@@ -1,7 +1,7 @@
 import { chmodSync, closeSync, openSync, renameSync, rmSync, statSync, statfsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import Database from 'better-sqlite3'
-import { codeOf } from '../../base/errors.ts'
+import { codeOf, messageOf } from '../../base/errors.ts'
 import { makeFolderSync } from '../../base/folder.ts'
 import { retain } from '../../base/sqlite-objects.ts'
 import {
@@ -129,7 +129,7 @@ export class HistoryFile {
   recover(error: unknown): string {
     const code = codeOf(error) ?? 'unexpected'
     if (error instanceof HistoryError) return error.message
-    const why = `${code}: ${error instanceof Error ? error.message : String(error)}`
+    const why = `${code}: ${messageOf(error)}`
     if (/^SQLITE_(CORRUPT|NOTADB)/.test(code)) return this.#replace(why)
     if (/^(SQLITE_FULL|ENOSPC|EDQUOT)/.test(code)) {
       this.#freeSpace()

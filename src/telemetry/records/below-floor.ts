@@ -1,7 +1,8 @@
+import { NIGHTLY_MS } from '../../base/duration.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { ownCopy } from '../../base/text.ts'
 import { formatToken } from '../../base/token.ts'
-import { NIGHTLY_MS, type FloorRefusal } from './types.ts'
+import type { FloorRefusal } from './types.ts'
 
 /** Further scopes displace the one whose last refusal is the oldest. */
 export const MAX_FLOOR_REFUSALS = 100

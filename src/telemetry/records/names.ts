@@ -1,14 +1,9 @@
 import { hash } from 'node:crypto'
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { roundRobin } from '../../base/lists.ts'
 import { ownCopy } from '../../base/text.ts'
 import { readablePath } from '../../http/target.ts'
-import {
-  LISTED_MS,
-  NIGHTLY_MS,
-  type Change,
-  type Conflict,
-  type NameRecord,
-  type NameUse,
-} from './types.ts'
+import { LISTED_MS, type Change, type Conflict, type NameRecord, type NameUse } from './types.ts'
 
 /** The writes under further names are only counted. */
 export const MAX_NAMES = 100
@@ -144,14 +139,8 @@ function urlOf(target: string): string {
 
 /** The names take turns, each with its newest changes. So a busy job cannot displace the URLs of a quiet one. */
 function selectChanges(changes: Iterable<Change>, limit: number): Change[] {
-  const turns: Change[][] = []
-  const taken = new Map<string | undefined, number>()
-  for (const change of [...changes].sort((a, b) => b.at - a.at)) {
-    const turn = taken.get(change.names[0]) ?? 0
-    taken.set(change.names[0], turn + 1)
-    if (turn < limit) (turns[turn] ??= []).push(change)
-  }
-  return turns.flat().slice(0, limit)
+  const newestFirst = [...changes].sort((a, b) => b.at - a.at)
+  return roundRobin(newestFirst, ({ names }) => names[0]).slice(0, limit)
 }
 
 function isSameList(one: readonly string[], other: readonly string[]): boolean {

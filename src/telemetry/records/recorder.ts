@@ -1,3 +1,4 @@
+import { NIGHTLY_MS } from '../../base/duration.ts'
 import { codeOf } from '../../base/errors.ts'
 import { readingWord } from '../../base/methods.ts'
 import type { Outcome } from '../../base/outcome.ts'
@@ -33,7 +34,6 @@ import { dropDetails, dropGroup } from './retention.ts'
 import {
   isLaterMinute,
   LISTED_MS,
-  NIGHTLY_MS,
   NO_ROUTE,
   OTHER_ROUTES,
   OVERLAPPED,

@@ -1,11 +1,11 @@
 /** Creates, updates and combines the record of one route. */
+import { NIGHTLY_MS } from '../../base/duration.ts'
 import type { Outcome } from '../../base/outcome.ts'
 import { createRecentWrites, recentOf } from './recent.ts'
 import { addDropped } from './retention.ts'
 import {
   HOUR_MS,
   isLaterMinute,
-  NIGHTLY_MS,
   type Answers,
   type Mode,
   type RouteKey,

@@ -311,9 +311,6 @@ const MINUTE_MS = 60_000
 export const HOUR_MS = 60 * MINUTE_MS
 export const DAY_MS = 24 * HOUR_MS
 
-/** A nightly job comes again within this time, so its last write still says what the next will do. */
-export const NIGHTLY_MS = DAY_MS + 2 * HOUR_MS
-
 /** Groups are listed for this long after their last write, so that a weekly job stays visible. */
 export const LISTED_MS = 8 * DAY_MS
 

@@ -1,8 +1,9 @@
 /** When the findings about `responseTimeout` and `settle` begin and end. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { NIGHTLY_MS } from '../../../src/base/duration.ts'
 import { RequestHeaders } from '../../../src/http/headers.ts'
-import { HOUR_MS, NIGHTLY_MS } from '../../../src/telemetry/records/types.ts'
+import { HOUR_MS } from '../../../src/telemetry/records/types.ts'
 import { JOBS, NO_TOKEN, Recorded } from '../../telemetry/records/recorded.ts'
 import { after, factsOf, iso, play, replicas, restart } from './story.ts'
 

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { NIGHTLY_MS } from '../../../src/base/duration.ts'
 import { parseToken } from '../../../src/base/token.ts'
 import { FloorRefusals, MAX_FLOOR_REFUSALS } from '../../../src/telemetry/records/below-floor.ts'
-import { HOUR_MS, NIGHTLY_MS } from '../../../src/telemetry/records/types.ts'
+import { HOUR_MS } from '../../../src/telemetry/records/types.ts'
 
 function write(scope: string, isBelowFloor = true) {
   return { route: '/**', scope, token: parseToken('7') ?? assert.fail(), isBelowFloor }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { NIGHTLY_MS } from '../../../src/base/duration.ts'
 import {
   DeclaredNames,
   MAX_CONFLICTS,
@@ -7,7 +8,7 @@ import {
   MAX_URLS,
   STORED_URLS,
 } from '../../../src/telemetry/records/names.ts'
-import { HOUR_MS, LISTED_MS, NIGHTLY_MS } from '../../../src/telemetry/records/types.ts'
+import { HOUR_MS, LISTED_MS } from '../../../src/telemetry/records/types.ts'
 
 const conflictsOf = (names: DeclaredNames) =>
   names.read(0, Infinity)?.conflicts.map(([, { url }]) => url)

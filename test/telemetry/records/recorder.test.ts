@@ -1,15 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
+import { NIGHTLY_MS } from '../../../src/base/duration.ts'
 import { RequestHeaders } from '../../../src/http/headers.ts'
 import { MAX_ROUTE_RECORDS, MAX_USER_AGENT } from '../../../src/telemetry/records/recorder.ts'
 import { MAX_SENDERS } from '../../../src/telemetry/records/refusal-table.ts'
-import {
-  DAY_MS,
-  NIGHTLY_MS,
-  OTHER_ROUTES,
-  RECENT_WRITES,
-} from '../../../src/telemetry/records/types.ts'
+import { DAY_MS, OTHER_ROUTES, RECENT_WRITES } from '../../../src/telemetry/records/types.ts'
 import { left } from '../../../src/telemetry/write-event.ts'
 import { after, play } from '../../admin/findings/story.ts'
 import { countAll, JOBS, NO_TOKEN, OK, Recorded } from './recorded.ts'

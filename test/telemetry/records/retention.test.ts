@@ -1,11 +1,12 @@
 /** What is left when the records drop details. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { NIGHTLY_MS } from '../../../src/base/duration.ts'
 import { MAX_PATHS_PER_SENDER } from '../../../src/telemetry/records/refusal-table.ts'
 import { formatRecords } from '../../../src/telemetry/records/stored.ts'
 import { addDropped } from '../../../src/telemetry/records/retention.ts'
 import { createRouteRecord } from '../../../src/telemetry/records/route-record.ts'
-import { DAY_MS, HOUR_MS, NIGHTLY_MS, OTHER_ROUTES } from '../../../src/telemetry/records/types.ts'
+import { DAY_MS, HOUR_MS, OTHER_ROUTES } from '../../../src/telemetry/records/types.ts'
 import { after, play } from '../../admin/findings/story.ts'
 import { countAll, JOBS, Recorded, TOKEN } from './recorded.ts'
 

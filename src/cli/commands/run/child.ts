@@ -2,7 +2,7 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { isatty } from 'node:tty'
-import { asError, codeOf } from '../../../base/errors.ts'
+import { asError, codeOf, messageOf } from '../../../base/errors.ts'
 import { EXIT, RunError, exitCodeOf, type Status } from './exit.ts'
 import { isInForeground } from './proc.ts'
 import { Processes } from './processes.ts'
@@ -57,7 +57,7 @@ export async function startChild(
       throw new RunError(EXIT.notFound, `${program}: command not found`)
     throw new RunError(
       EXIT.notExecutable,
-      `${program}: cannot be executed (${code ?? asError(error).message})`,
+      `${program}: cannot be executed (${code ?? messageOf(error)})`,
     )
   }
 }

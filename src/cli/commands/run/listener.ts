@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import http from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { asError, codeOf } from '../../../base/errors.ts'
+import { codeOf, messageOf } from '../../../base/errors.ts'
 import { pause } from '../../../client/timers.ts'
 import { EXIT, RunError } from './exit.ts'
 import type { Forwarder } from './forwarder.ts'
@@ -68,7 +68,7 @@ async function bindFixed(server: http.Server, url: URL, signal: AbortSignal): Pr
       return new URL(`http://${url.hostname}:${(server.address() as AddressInfo).port}`)
     } catch (error) {
       if (codeOf(error) !== 'EADDRINUSE')
-        throw new RunError(EXIT.usage, `--listen ${url.host}: ${asError(error).message}`)
+        throw new RunError(EXIT.usage, `--listen ${url.host}: ${messageOf(error)}`)
     }
     if (performance.now() >= lastAt) {
       const message = `--listen ${url.host}: the port is in use, perhaps by an earlier run that is paused. End that process, or choose another port.`

@@ -1,11 +1,11 @@
 /** Watches the responses to the command's requests, and tells the user what they mean. */
 import type http from 'node:http'
 import { isReadOnly } from '../../../base/methods.ts'
-import { mayRejectHost } from '../../../base/statuses.ts'
 import { parseJson } from '../../../client/body.ts'
 import { isOvertaken } from '../../../client/headers.ts'
 import { isFromProxy, problemOf } from '../../../client/refusal.ts'
 import { BELOW_FLOOR } from '../../../http/below-floor.ts'
+import { mayRejectHost } from '../../../http/headers.ts'
 import { EXIT, RunError } from './exit.ts'
 import type { Ownership } from './ownership.ts'
 import {

@@ -1,5 +1,4 @@
-import { discardBody } from '../../../http/body.ts'
-import { flushHead } from '../../../http/flush-head.ts'
+import { discardBody, flushHead } from '../../../http/body.ts'
 import { drop } from '../../../http/net/drop.ts'
 import type { Outgoing } from '../exchange.ts'
 import { free } from '../free.ts'

@@ -7,7 +7,7 @@ import {
 import type { Socket } from 'node:net'
 import { asError } from '../../../base/errors.ts'
 import type { EndedBy, Facts } from '../../../base/outcome.ts'
-import { flushHead } from '../../../http/flush-head.ts'
+import { flushHead } from '../../../http/body.ts'
 import { namesOf } from '../../../http/headers.ts'
 import { connectorTo, type Connect } from '../connect.ts'
 import { drop } from '../../../http/net/drop.ts'
