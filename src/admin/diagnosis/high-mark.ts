@@ -22,7 +22,7 @@ export interface HighMark {
 }
 
 /** A stale write that was refused, or would have been. */
-interface Refusal {
+interface RefusedToken {
   readonly token: Token
   readonly mark: Token
   readonly at: number
@@ -56,7 +56,7 @@ export function highMarkOf(view: ScopeView, now: number): HighMark | undefined {
  * For how long a stale write shows that the current mark is wrong. Under that mark it counts until the next day, so that
  * a nightly job is still listed. So does an observed outlier, because nobody notices it before the switch to enforcing.
  */
-function relevantMs({ token, mark, isObserved }: Refusal, current: Token): number {
+function relevantMs({ token, mark, isObserved }: RefusedToken, current: Token): number {
   if (mark === current) return NIGHTLY_MS
   if (mark > current || splitToken(mark).generation !== splitToken(current).generation) return 0
   return isObserved && isOutlier(mark, token) ? NIGHTLY_MS : EARLIER_MARK_MS
@@ -114,9 +114,9 @@ function risingTokensIn(history: readonly HistoryEntry[]): HighMark | undefined 
 }
 
 /** The first refusal of each token, if no token that came later is lower. */
-function lastAscent(refusals: readonly Refusal[]): Refusal[] {
+function lastAscent(refusals: readonly RefusedToken[]): RefusedToken[] {
   const seen = new Set<Token>()
-  const rising: Refusal[] = []
+  const rising: RefusedToken[] = []
   for (const refusal of refusals) {
     if (seen.has(refusal.token)) continue
     seen.add(refusal.token)
@@ -127,7 +127,7 @@ function lastAscent(refusals: readonly Refusal[]): Refusal[] {
 }
 
 /** Stale writes whose token is not known to have owned the scope, oldest first. */
-function refusalsIn(history: readonly HistoryEntry[]): Refusal[] {
+function refusalsIn(history: readonly HistoryEntry[]): RefusedToken[] {
   const owned = new Set(
     history
       .filter(({ event }) => event === 'write' || event === 'takeover' || event === 'lease_granted')

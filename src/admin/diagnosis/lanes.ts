@@ -17,7 +17,7 @@ export interface Lane {
   readonly tookOver?: number | undefined
   /** In their order, without overlaps, and not in the future. */
   readonly spans: readonly Span[]
-  readonly marks: readonly Mark[]
+  readonly dots: readonly Dot[]
   /** The latest time at which its wait ends. */
   readonly unblockedBy?: number | undefined
 }
@@ -32,7 +32,8 @@ export interface Span {
   readonly to: number
 }
 
-export interface Mark {
+/** Writes at one point in time. */
+export interface Dot {
   readonly is: 'write' | 'refused' | 'unknown'
   readonly at: number
   readonly count: number
@@ -73,7 +74,7 @@ function laneOf(situation: Situation, owner: Owner): Lane {
     note: noteOn(situation, owner),
     tookOver: owner.tookOver,
     spans: spansOf(situation, owner).filter(({ from, to }) => from < to),
-    marks: owner.entries.flatMap(marksOf).filter(({ at }) => at <= now),
+    dots: owner.entries.flatMap(dotsOf).filter(({ at }) => at <= now),
     unblockedBy: waitsSince(situation, owner) === undefined ? undefined : blocker?.unblockedBy,
   }
 }
@@ -140,8 +141,8 @@ const NO_SIGNS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
   'released_by_hand',
 ])
 
-function marksOf({ event, at, until, count, result }: HistoryEntry): Mark[] {
-  const is = MARKS.get(event)
+function dotsOf({ event, at, until, count, result }: HistoryEntry): Dot[] {
+  const is = DOTS.get(event)
   if (is === undefined) return []
   const last = { is: result === OBSERVED ? 'write' : is, at: Date.parse(until) }
   if (count === 1 || at === until) return [{ ...last, count }]
@@ -152,7 +153,7 @@ function marksOf({ event, at, until, count, result }: HistoryEntry): Mark[] {
   ]
 }
 
-const MARKS: ReadonlyMap<HistoryEvent, Mark['is']> = new Map([
+const DOTS: ReadonlyMap<HistoryEvent, Dot['is']> = new Map([
   ['write', 'write'],
   ['stale_write', 'refused'],
   ['outcome_unknown', 'unknown'],
@@ -215,7 +216,7 @@ function requesterLanes(situation: Situation): Lane[] {
       isOwner: false,
       note: { text: `asking for the lease since ${clockTime(since, now)}` },
       spans: [{ is: 'waits' as const, from: since, to: now }].filter(({ from, to }) => from < to),
-      marks: [],
+      dots: [],
       unblockedBy: isSoon ? blocker?.unblockedBy : undefined,
     }))
 }

@@ -1,9 +1,9 @@
 import type { ComponentChild } from 'preact'
 import type { Lane } from '../diagnosis/diagnosis.ts'
-import { Refused, Unknown } from './marks.tsx'
+import { Refused, Unknown } from './dots.tsx'
 import type { Range } from './range.ts'
 
-type Kind = Lane['spans'][number]['is'] | Lane['marks'][number]['is'] | 'hope'
+type Kind = Lane['spans'][number]['is'] | Lane['dots'][number]['is'] | 'hope'
 
 const KEY: readonly (readonly [Kind, string, ComponentChild])[] = [
   [
@@ -47,10 +47,10 @@ export function Key({ lanes, range }: { readonly lanes: readonly Lane[]; readonl
   )
 }
 
-function kindsIn({ spans, marks, unblockedBy }: Lane, { from, to }: Range): Kind[] {
+function kindsIn({ spans, dots, unblockedBy }: Lane, { from, to }: Range): Kind[] {
   return [
     ...spans.filter((span) => span.to >= from && span.from <= to).map(({ is }) => is),
-    ...marks.filter(({ at }) => at >= from && at <= to).map(({ is }) => is),
+    ...dots.filter(({ at }) => at >= from && at <= to).map(({ is }) => is),
     ...(unblockedBy === undefined ? [] : ['hope' as const]),
   ]
 }

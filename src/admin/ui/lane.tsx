@@ -1,7 +1,7 @@
 import type { Lane } from '../diagnosis/diagnosis.ts'
 import { clockTime } from '../words.ts'
 import type { View } from './glide.ts'
-import { Refused, Unknown } from './marks.tsx'
+import { Refused, Unknown } from './dots.tsx'
 
 /** The height of a bar. Must match page.css. */
 const BAR = 18
@@ -64,14 +64,14 @@ function Takeover({ at, lane, scale }: { at: number; lane: Lane; scale: Scale })
   )
 }
 
-/** Minimum distances between markers. */
+/** Minimum distances between dots. */
 const WRITES_PX = 7
 const SIGNS_PX = 22
 
-function Bar({ lane: { spans, marks, unblockedBy }, scale }: { lane: Lane; scale: Scale }) {
+function Bar({ lane: { spans, dots, unblockedBy }, scale }: { lane: Lane; scale: Scale }) {
   const { from, to, now, width, x } = scale
   const end = Math.min(now, to)
-  const shown = marks.filter(({ at }) => at >= from && at <= end)
+  const shown = dots.filter(({ at }) => at >= from && at <= end)
   const over = spans.find(({ is }) => is === 'over')
   const late = shown.find(({ is, at }) => is === 'refused' && over !== undefined && at > over.from)
   return (
@@ -132,15 +132,15 @@ function Cut({ x }: { x: number }) {
   return <path class="cut" d={`M${x}-1l5 5-5 5 5 5-5 5`} />
 }
 
-/** The marks of one kind, without those that would touch the one before. */
+/** The dots of one kind, without those that would touch the one before. */
 function sparse(
-  marks: Lane['marks'],
-  kind: Lane['marks'][number]['is'],
+  dots: Lane['dots'],
+  kind: Lane['dots'][number]['is'],
   x: (at: number) => number,
   gap: number,
-): Lane['marks'] {
+): Lane['dots'] {
   let last = -Infinity
-  return marks
+  return dots
     .filter(({ is }) => is === kind)
     .toSorted((a, b) => a.at - b.at)
     .filter(({ at }) => {
@@ -151,10 +151,10 @@ function sparse(
 }
 
 /** Describes a lane for screen readers. */
-function describeLane({ tookOver, spans, marks, unblockedBy }: Lane, now: number): string {
+function describeLane({ tookOver, spans, dots, unblockedBy }: Lane, now: number): string {
   const time = (at: number) => clockTime(at, now)
   const since = (kind: Lane['spans'][number]['is']) => spans.find(({ is }) => is === kind)?.from
-  const first = (kind: Lane['marks'][number]['is']) => marks.find(({ is }) => is === kind)?.at
+  const first = (kind: Lane['dots'][number]['is']) => dots.find(({ is }) => is === kind)?.at
   const facts: readonly (readonly [string, number | undefined])[] = [
     ['owner from', tookOver],
     ['not heard from since', since('quiet')],

@@ -13,7 +13,7 @@ export interface Responses {
 }
 
 /** An error response from the proxy. */
-class Refusal extends Error {
+class ProblemError extends Error {
   readonly problem: Problem
 
   constructor(problem: Problem) {
@@ -29,7 +29,7 @@ export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
     headers: { accept: 'application/json' },
   })
   const body: unknown = await response.json()
-  if (!response.ok) throw new Refusal(body as Problem)
+  if (!response.ok) throw new ProblemError(body as Problem)
   return body as T
 }
 
@@ -62,7 +62,7 @@ export function follow(
       take(responses)
     } catch (error) {
       if (signal.aborted) return
-      fail(error instanceof Refusal ? error.message : '')
+      fail(error instanceof ProblemError ? error.message : '')
     }
     timer = setTimeout(readNow, PAUSE_MS)
   }
@@ -77,7 +77,7 @@ async function readScope(name: string, signal: AbortSignal): Promise<ScopeView |
     return await get<ScopeView>(`scopes/${encodeURIComponent(name)}`, signal)
   } catch (error) {
     // The rest of the page says what is wrong with the fence.
-    if (error instanceof Refusal) return error.problem
+    if (error instanceof ProblemError) return error.problem
     throw error
   }
 }

@@ -50,9 +50,9 @@ export function layOut(lanes: readonly Lane[], now: number, width: number): Layo
 }
 
 /** Whether all of the lane's activity precedes the range. */
-function isBefore({ spans, marks }: Lane, { from }: Range): boolean {
+function isBefore({ spans, dots }: Lane, { from }: Range): boolean {
   return (
-    marks.every(({ at }) => at < from) && spans.every(({ is, to }) => is === 'over' || to < from)
+    dots.every(({ at }) => at < from) && spans.every(({ is, to }) => is === 'over' || to < from)
   )
 }
 
@@ -62,7 +62,7 @@ function isBefore({ spans, marks }: Lane, { from }: Range): boolean {
  */
 function rangeOf(lanes: readonly Lane[], now: number, width: number): Range {
   const events = inOrder([...lanes.flatMap(eventsOf).filter((at) => at < now), now])
-  const writes = inOrder(lanes.flatMap(({ marks }) => timesOf(marks, 'write'))).slice(-MOST_WRITES)
+  const writes = inOrder(lanes.flatMap(({ dots }) => timesOf(dots, 'write'))).slice(-MOST_WRITES)
   const goesOn = lanes.some(
     ({ spans, unblockedBy }) => unblockedBy !== undefined || spans.some(isOpen),
   )
@@ -94,9 +94,9 @@ function rangeOf(lanes: readonly Lane[], now: number, width: number): Range {
 }
 
 /** The times that a timeline should separate. Only the first and last of a series count. */
-function eventsOf({ tookOver, spans, marks }: Lane): number[] {
-  const refused = timesOf(marks, 'refused')
-  const unknown = timesOf(marks, 'unknown')
+function eventsOf({ tookOver, spans, dots }: Lane): number[] {
+  const refused = timesOf(dots, 'refused')
+  const unknown = timesOf(dots, 'unknown')
   return [
     ...(tookOver === undefined ? [] : [tookOver]),
     ...spans.filter(isOpen).map(({ from }) => from),
@@ -108,8 +108,8 @@ function isOpen({ is }: Lane['spans'][number]): boolean {
   return is === 'open' || is === 'waits'
 }
 
-function timesOf(marks: Lane['marks'], kind: Lane['marks'][number]['is']): number[] {
-  return inOrder(marks.filter(({ is }) => is === kind).map(({ at }) => at))
+function timesOf(dots: Lane['dots'], kind: Lane['dots'][number]['is']): number[] {
+  return inOrder(dots.filter(({ is }) => is === kind).map(({ at }) => at))
 }
 
 function inOrder(times: readonly number[]): number[] {

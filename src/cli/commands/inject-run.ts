@@ -33,7 +33,7 @@ export interface ServeFlags extends InjectorFlags {
 }
 
 /** What a command writes, and its exit code. */
-export interface Outcome {
+export interface CommandResult {
   readonly code: 0 | 1 | 2
   /** For standard output, in chunks. */
   readonly output: Iterable<string>
@@ -56,7 +56,7 @@ export async function runInjectServe(flags: ServeFlags, log: Log): Promise<Runni
 }
 
 /** Code 1: an object is refused, and nothing is written. Code 2: the flags or the text are wrong. */
-export function runInject(inputs: readonly Input[], flags: InjectorFlags): Outcome {
+export function runInject(inputs: readonly Input[], flags: InjectorFlags): CommandResult {
   const injector = readFlags(flags)
   if ('errors' in injector) return { code: 2, output: [], messages: injector.errors }
   const result = injectManifests(inputs, injector)
@@ -74,7 +74,7 @@ export function runInject(inputs: readonly Input[], flags: InjectorFlags): Outco
 }
 
 /** Code 1: there is a way around the fence. Code 2: the flags or the text are wrong. */
-export function runInjectCheck(inputs: readonly Input[], flags: InjectorFlags): Outcome {
+export function runInjectCheck(inputs: readonly Input[], flags: InjectorFlags): CommandResult {
   const injector = readFlags(flags)
   if ('errors' in injector) return { code: 2, output: [], messages: injector.errors }
   const checked = checkManifests(inputs, injector)

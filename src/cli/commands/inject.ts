@@ -1,7 +1,7 @@
 /** The subcommand `inject`. Streams, signals and exit codes are left to the host. */
 import type { Command } from 'commander'
 import type { InputFlags } from './inject-input.ts'
-import type { InjectorFlags, Outcome, ServeFlags } from './inject-run.ts'
+import type { InjectorFlags, CommandResult, ServeFlags } from './inject-run.ts'
 import { CHECK_COMMAND, DEFAULT_PREFIX } from '../../kubernetes/inject/settings.ts'
 import type { RunningWebhook } from '../../kubernetes/webhook.ts'
 import type { Log } from '../../base/log.ts'
@@ -12,8 +12,8 @@ export interface Host {
   /** Lets a signal end the process. */
   exitOnSignal(): void
   stdin(): AsyncIterable<Buffer>
-  /** Writes the outcome of a command, and exits with its code. */
-  finish(outcome: Outcome): Promise<void>
+  /** Writes the result of a command, and exits with its code. */
+  finish(result: CommandResult): Promise<void>
   log(level: string): Log
   /** Runs the webhook until the process is asked to stop. Resolves when the webhook is closed. */
   serve(start: Promise<RunningWebhook>): Promise<void>

@@ -23,9 +23,9 @@ export interface Coverage {
   readonly finding?: string | undefined
 }
 
-type Outcome = Omit<Coverage, 'method' | 'path'>
+type WriteCoverage = Omit<Coverage, 'method' | 'path'>
 
-const UNMATCHED: Readonly<Record<Config['unmatchedWrites'], Outcome>> = {
+const UNMATCHED: Readonly<Record<Config['unmatchedWrites'], WriteCoverage>> = {
   reject: { result: 'refused', detail: 'No route covers it.' },
   pass: {
     result: 'unfenced',
@@ -69,7 +69,7 @@ function ambiguityOf(
   segments: readonly PathSegment[],
   method: string,
   { index, all }: Routes,
-): Outcome | undefined {
+): WriteCoverage | undefined {
   // encodeURIComponent throws on a lone surrogate.
   const encoded = samplePath(segments).map((text) =>
     encodeURIComponent(text.replace(/\p{Cs}/gu, '\ufffd')),
@@ -90,7 +90,7 @@ function collectionFinding(
   segments: readonly PathSegment[],
   method: string,
   { index }: Routes,
-  { scope, declare }: Outcome,
+  { scope, declare }: WriteCoverage,
 ): string | undefined {
   if (method !== 'POST' && method !== 'DELETE') return undefined
   // A scope from the query or a header may be that of a member.
@@ -111,7 +111,7 @@ function outcomeOn(
   { all }: Routes,
   operation: Operation,
   segments: readonly PathSegment[],
-): Outcome {
+): WriteCoverage {
   const { shape, label, config } = route
   const refused = {
     result: onlyObserves(config.mode, all) ? RESULTS[config.mode] : 'refused',

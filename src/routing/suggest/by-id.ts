@@ -2,17 +2,17 @@
 import { valuesOf } from '../../config/pattern.ts'
 import { scopeOf } from '../../config/routes.ts'
 import { likeRoute, type Head, type Summary } from './configured.ts'
-import type { Settings } from './draft.ts'
+import type { DraftSettings } from './draft.ts'
 import { isPlain, splitPath, type UnroutedWrite } from './writes.ts'
 
 /** A route for each write, in their order. Undefined unless every write has an id. */
 export function routeById(
   writes: readonly UnroutedWrite[],
   summary: Summary,
-): Settings[] | undefined {
+): DraftSettings[] | undefined {
   const hasOnlyIds = summary.fencing.every(({ scope }) => scope?.includes('{') ?? true)
   const newScopes = new Map<string, string>()
-  const routes: Settings[] = []
+  const routes: DraftSettings[] = []
   for (const { method, path } of writes) {
     // These also write to a second path, which is not recorded.
     if (method === 'MOVE' || method === 'COPY') return undefined
@@ -30,7 +30,7 @@ export function routeById(
 const below = (segments: readonly string[]) => ['', ...segments, '**'].join('/')
 
 /** For a resource that a configured route fences for other methods or paths. */
-function extendHead(segments: readonly string[], { heads }: Summary): Settings | undefined {
+function extendHead(segments: readonly string[], { heads }: Summary): DraftSettings | undefined {
   const [head] = heads.matching(segments).sort((a, b) => b.segments.length - a.segments.length)
   if (head === undefined || hasChildren(head, heads)) return undefined
   const spelled = head.segments.map((text, i) => {
@@ -47,7 +47,7 @@ function hasChildren({ shape: { wanted } }: Head, heads: Summary['heads']): bool
 }
 
 /** `/v2/jobs/17` may be the resource `/jobs/17`, so it gets that scope. */
-function aliasHead(segments: readonly string[], summary: Summary): Settings | undefined {
+function aliasHead(segments: readonly string[], summary: Summary): DraftSettings | undefined {
   for (const [i, text] of segments.slice(0, -1).entries()) {
     if (!isPlain(text) || typeOf(text) !== undefined) break
     const head = summary.collections.get(text.toLowerCase())
@@ -62,7 +62,7 @@ function routeCollection(
   segments: readonly string[],
   scopes: Map<string, string>,
   { heads, allow }: Summary,
-): Settings | undefined {
+): DraftSettings | undefined {
   const at = segments.findIndex((text, i) => i > 0 && isCollection(segments[i - 1]) && typeOf(text))
   const prefix = segments.slice(0, at)
   if (at === -1 || !prefix.every(isPlain)) return undefined

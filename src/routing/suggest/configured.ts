@@ -8,7 +8,7 @@ import {
   MAX_CACHED_ROUTERS,
   settingsOf,
   type Router,
-  type Settings,
+  type DraftSettings,
 } from './draft.ts'
 import { splitPattern } from './writes.ts'
 
@@ -77,7 +77,7 @@ function cutAfterScope(path: string, scope: string): string {
 }
 
 /** A route for `path` with the scope and the waits of `route`. What `route` lets pass, it does not. */
-export function likeRoute(route: Route, path: string): Settings {
+export function likeRoute(route: Route, path: string): DraftSettings {
   const { scope, caseInsensitive, allow, settle, settleAfter } = settingsOf(route)
   const segments = Object.fromEntries(
     Object.entries(route.segments ?? {}).filter(([name]) => path.includes(`{${name}}`)),

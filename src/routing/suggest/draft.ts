@@ -27,13 +27,13 @@ export interface RouteSuggestion {
 }
 
 /** A route in the keys and units of the file. */
-export type Settings = Readonly<Record<string, unknown>> & { readonly path: string }
+export type DraftSettings = Readonly<Record<string, unknown>> & { readonly path: string }
 
 export const MAX_SUGGESTIONS = 6
 export const MAX_CACHED_ROUTERS = 16
 
 /** The settings of a configured route, for a new route that is to treat its writes alike. */
-export function settingsOf(route: Route): Settings {
+export function settingsOf(route: Route): DraftSettings {
   const [settings] = z.encode(routesSchema, [route] as z.output<typeof routesSchema>)
   return { ...settings, path: route.path }
 }
@@ -42,7 +42,7 @@ const DEFAULT =
   /^(?:\w+: (?:false|\{ {2}\})|allow: \[\]|missingToken: reject|repeat: many|mode: enforce)$/
 
 /** Leaves out the settings that have their default. */
-export function draft(kind: RouteSuggestion['kind'], settings: Settings): RouteSuggestion {
+export function draft(kind: RouteSuggestion['kind'], settings: DraftSettings): RouteSuggestion {
   const { path, scope, declare } = settings
   const isImplied = declare === undefined && scope === scopeOf({ path })
   const entries = Object.entries({ ...settings, scope: isImplied ? undefined : scope })

@@ -12,7 +12,7 @@ import {
   settingsOf,
   toYaml,
   type RouteSuggestion,
-  type Settings,
+  type DraftSettings,
 } from './draft.ts'
 import { isPlain, splitPath, splitPattern, type UnroutedWrite } from './writes.ts'
 
@@ -33,7 +33,7 @@ export function suggestPassing(
   if (segments.at(-1) === '*') return undefined
   const own = { path: `/${segments.join('/')}`, methods }
   const resolution = resolveExample(routes, read)
-  let settings: Settings | undefined = { ...own, mode: 'pass', allow }
+  let settings: DraftSettings | undefined = { ...own, mode: 'pass', allow }
   if (hasToken && resolution.kind === 'write') {
     const route = resolution.route.config
     if (route.missingToken === 'pass') return undefined

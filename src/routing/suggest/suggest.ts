@@ -16,7 +16,7 @@ import {
   MAX_SUGGESTIONS,
   toYaml,
   type RouteSuggestion,
-  type Settings,
+  type DraftSettings,
 } from './draft.ts'
 import type { UnroutedWrite } from './writes.ts'
 
@@ -45,14 +45,14 @@ export function suggestRoutes(writes: readonly UnroutedWrite[], config: Config):
   // Writes that pass today must not be refused before their senders have tokens.
   const mode =
     config.observe === undefined && config.unmatchedWrites === 'pass' ? 'observe' : undefined
-  const attempt = (kind: RouteSuggestion['kind'], routes: readonly Settings[] | undefined) =>
+  const attempt = (kind: RouteSuggestion['kind'], routes: readonly DraftSettings[] | undefined) =>
     routes &&
     verify(
       routes.map((route) => draft(kind, { ...route, mode })),
       valid,
       config,
     )
-  const forAll = (route: Settings | undefined) => route && valid.map(() => route)
+  const forAll = (route: DraftSettings | undefined) => route && valid.map(() => route)
   const hasIds = summary.fencing.some(({ scope }) => scope?.includes('{'))
   const byId = () =>
     attempt(hasIds || summary.fencing.length === 0 ? 'narrow' : 'wide', routeById(valid, summary))
@@ -71,7 +71,7 @@ export function suggestRoutes(writes: readonly UnroutedWrite[], config: Config):
 }
 
 /** If the workers name all scopes, they can do so for the other paths, too. */
-function keepDeclared({ fencing }: Summary): Settings | undefined {
+function keepDeclared({ fencing }: Summary): DraftSettings | undefined {
   const [first] = fencing
   if (first === undefined || fencing.some(({ scope }) => scope !== undefined)) return undefined
   if (fencing.some((route) => route.caseInsensitive !== first.caseInsensitive)) return undefined
@@ -82,7 +82,7 @@ function keepDeclared({ fencing }: Summary): Settings | undefined {
   return { ...likeRoute(first, EVERYTHING.path), declare, segments: Object.fromEntries(segments) }
 }
 
-function keepOnlyScope({ fencing, allow }: Summary): Settings | undefined {
+function keepOnlyScope({ fencing, allow }: Summary): DraftSettings | undefined {
   const [first] = fencing
   if (first?.scope === undefined || first.scope.includes('{')) return undefined
   if (fencing.some(({ scope }) => scope !== first.scope)) return undefined

@@ -147,13 +147,13 @@ test('whatever a view has, its diagnosis is readable, and its timeline is in ord
       const diagnosis = diagnosisOf(view, SETTINGS, NOW)
       assertReadable(diagnosis)
       assert.ok(diagnosis.verdict.length > 0 && diagnosis.advice.length > 0)
-      for (const { spans, marks } of diagnosis.lanes) {
+      for (const { spans, dots } of diagnosis.lanes) {
         let last = -Infinity
         for (const { from, to } of spans) {
           assert.ok(last <= from && from < to && to <= NOW, 'spans are in order and do not overlap')
           last = to
         }
-        assert.ok(marks.every(({ at, count }) => at <= NOW && count > 0))
+        assert.ok(dots.every(({ at, count }) => at <= NOW && count > 0))
       }
       const times = diagnosis.events.map(({ at }) => at)
       assert.deepEqual(

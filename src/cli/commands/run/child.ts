@@ -3,7 +3,7 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { isatty } from 'node:tty'
 import { asError, codeOf, messageOf } from '../../../base/errors.ts'
-import { EXIT, RunError, exitCodeOf, type Status } from './exit.ts'
+import { EXIT, RunError, exitCodeOf, type ExitStatus } from './exit.ts'
 import { isInForeground } from './proc.ts'
 import { Processes } from './processes.ts'
 import type { Watchdog } from './watchdog.ts'
@@ -11,7 +11,7 @@ import type { Watchdog } from './watchdog.ts'
 export const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const
 
 export interface Child {
-  readonly status: Promise<Status>
+  readonly status: Promise<ExitStatus>
   readonly processes: Processes
 }
 
@@ -44,7 +44,7 @@ export async function startChild(
     watchdog.watch(child.pid)
     const processes = new Processes(watchdog.runId, child.pid)
     passSignals(child, processes, sharesTerminal, isSingleChild)
-    const status = new Promise<Status>((resolve) => {
+    const status = new Promise<ExitStatus>((resolve) => {
       child.once('exit', (code, signal) => {
         if (signal === null) resolve(code ?? 1)
         else resolve(signal === 'SIGINT' ? signal : exitCodeOf(signal))

@@ -12,7 +12,7 @@ export const EXIT = {
 } as const
 
 /** An exit code, or the signal of which `run` dies. A shell ends its loop or script only if the job died of SIGINT. */
-export type Status = number | 'SIGINT'
+export type ExitStatus = number | 'SIGINT'
 
 export function exitCodeOf(signal: NodeJS.Signals): number {
   return 128 + constants.signals[signal]
@@ -21,9 +21,9 @@ export function exitCodeOf(signal: NodeJS.Signals): number {
 /** Ends a run with a message, and an exit code that is not the command's. */
 export class RunError extends Error {
   override readonly name = 'RunError'
-  readonly exitCode: Status
+  readonly exitCode: ExitStatus
 
-  constructor(exitCode: Status, message: string) {
+  constructor(exitCode: ExitStatus, message: string) {
     super(message)
     this.exitCode = exitCode
   }

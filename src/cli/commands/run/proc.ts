@@ -8,7 +8,7 @@ import { codeOf } from '../../../base/errors.ts'
 /** /proc/net is a link to this directory. systemd's `ProcSubset=pid` hides that link. */
 const NET = 'self/net'
 
-export interface Status {
+export interface ProcessStatus {
   readonly pid: number
   /** The first 15 bytes of the program's name. */
   readonly name: string
@@ -34,7 +34,7 @@ export function hidesProcesses(): boolean {
   return /^\S+ \/proc proc \S*hidepid=/m.test(readProc('self/mounts') ?? '')
 }
 
-export function listProcesses(): Status[] {
+export function listProcesses(): ProcessStatus[] {
   return readdirSync('/proc').flatMap((name) => (/^\d+$/.test(name) ? (statusOf(name) ?? []) : []))
 }
 
@@ -45,13 +45,13 @@ export function isInForeground(): boolean {
 }
 
 /** Undefined if /proc is missing, or shows the ids of another PID namespace. */
-export function ownStatus(): Status | undefined {
+export function ownStatus(): ProcessStatus | undefined {
   const self = statusOf('self')
   return self?.pid === process.pid ? self : undefined
 }
 
 /** The field numbers are those of proc_pid_stat(5). */
-function statusOf(name: string): Status | undefined {
+function statusOf(name: string): ProcessStatus | undefined {
   const text = readProc(`${name}/stat`)
   if (text === undefined) return undefined
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')

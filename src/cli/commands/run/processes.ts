@@ -13,7 +13,7 @@ import {
   ownStatus,
   readDescriptors,
   readProc,
-  type Status,
+  type ProcessStatus,
 } from './proc.ts'
 
 const POLL_MS = 25
@@ -90,7 +90,7 @@ export class Processes {
   }
 
   /** Undefined without /proc. */
-  #members(): Status[] | undefined {
+  #members(): ProcessStatus[] | undefined {
     const self = ownStatus()
     if (self === undefined) return undefined
     const all = listProcesses()
@@ -107,7 +107,7 @@ export class Processes {
     return [...members]
   }
 
-  #isMember({ pid, session, startedAt }: Status): boolean {
+  #isMember({ pid, session, startedAt }: ProcessStatus): boolean {
     if (pid === this.#pid || session === this.#pid || this.#known.get(pid) === startedAt)
       return true
     return readProc(`${pid}/environ`)?.includes(this.#runId) ?? false
@@ -119,7 +119,7 @@ function isHiddenGroup(id: number): boolean {
   return hidesProcesses() && kill(-id, 0) && !listProcesses().some(({ group }) => group === id)
 }
 
-function describeProcess({ name, pid }: Status): string {
+function describeProcess({ name, pid }: ProcessStatus): string {
   return `${name} (pid ${pid})`
 }
 

@@ -7,7 +7,7 @@ import type { Host } from '../../host.ts'
 import { STOP_SIGNALS, startChild } from './child.ts'
 import { withholdKeys } from './descriptors.ts'
 import { environmentOf } from './environment.ts'
-import { EXIT, RunError, exitCodeOf, type Status } from './exit.ts'
+import { EXIT, RunError, exitCodeOf, type ExitStatus } from './exit.ts'
 import { Forwarder } from './forwarder.ts'
 import { listen } from './listener.ts'
 import { describeNesting } from './nesting.ts'
@@ -50,7 +50,7 @@ async function runCommand(
   command: readonly string[],
   flags: RunFlags,
   inherited: readonly number[],
-): Promise<Status> {
+): Promise<ExitStatus> {
   // Messages quote the proxy's responses, which must not control the terminal.
   const say = (message: string) => host.say(message.replace(/\p{Cc}+/gu, ' '))
   // A closed pipe must not end the run. Also, Node makes a pipe non-blocking when it first opens the stream,
@@ -100,7 +100,7 @@ function takeSignals({ hooks, stopSignal }: Host): AbortSignal {
   return interrupted.signal
 }
 
-async function runAsOwner(run: Run): Promise<Status> {
+async function runAsOwner(run: Run): Promise<ExitStatus> {
   const { settings, interrupted, say } = run
   const warning = await describeNesting(process.env, settings)
   if (warning !== undefined) say(warning)
@@ -118,7 +118,7 @@ async function runAsOwner(run: Run): Promise<Status> {
 async function supervise(
   { command, settings, watchdog, descriptors, interrupted, say }: Run,
   ownership: Ownership,
-): Promise<Status> {
+): Promise<ExitStatus> {
   const outcomes = new Outcomes(settings, ownership, say, hasNestedUrl(command))
   const forwarder = new Forwarder(settings, ownership, outcomes)
   const guard = settings.listen && new PeerGuard(say)
@@ -162,7 +162,11 @@ async function supervise(
   return result instanceof RunError ? result.exitCode : result
 }
 
-function resultOf(status: Status, ownership: Ownership, { outage }: Forwarder): Status | RunError {
+function resultOf(
+  status: ExitStatus,
+  ownership: Ownership,
+  { outage }: Forwarder,
+): ExitStatus | RunError {
   // After a pause, the command's exit can be noticed before the lease's timer runs.
   if (ownership.signal.aborted) return lossOf(ownership)
   return status === 'SIGINT' ? status : (outage ?? status)

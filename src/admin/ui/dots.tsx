@@ -1,11 +1,11 @@
-/** Timeline markers. */
+/** The dots of the timeline that have a symbol. */
 
-interface MarkProps {
+interface DotProps {
   readonly x: number
   readonly y: number
 }
 
-export function Refused({ x, y }: MarkProps) {
+export function Refused({ x, y }: DotProps) {
   return (
     <g class="refused" transform={`translate(${x} ${y})`}>
       <circle r="10" />
@@ -14,7 +14,7 @@ export function Refused({ x, y }: MarkProps) {
   )
 }
 
-export function Unknown({ x, y }: MarkProps) {
+export function Unknown({ x, y }: DotProps) {
   return (
     <g class="unknown" transform={`translate(${x} ${y})`}>
       <circle r="10" />
