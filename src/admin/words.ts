@@ -1,6 +1,6 @@
 /** Formats names, times, numbers and lists for the page and the commands. Names are untrusted client input. */
 import { unique } from '../base/lists.ts'
-import { capitalized } from '../base/text.ts'
+import { capitalized, HIDDEN, PILED_UP } from '../base/text.ts'
 
 /** Styled text. `strong` is for names and emphasis. */
 export type RichText = readonly (string | { readonly text: string; readonly is: 'strong' | Tone })[]
@@ -16,13 +16,7 @@ export function plainText(words: RichText): string {
   return words.map((part) => (typeof part === 'string' ? part : part.text)).join('')
 }
 
-/** Characters that are invisible, or that affect the surrounding text. */
-const HIDDEN = /[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu
-
 const SPACES = /\p{Zs}+/gu
-
-/** Combining marks can be stacked until they cover neighbouring lines. */
-const PILED_UP = /(\p{M}{3})\p{M}+/gu
 
 /**
  * Sanitizes a name for display: one line, no hidden characters, limited length. Truncates the middle, because many
@@ -31,7 +25,7 @@ const PILED_UP = /(\p{M}{3})\p{M}+/gu
 export function readable(name: string, limit = 60): string {
   // A name may have megabytes. No character has more than two code units.
   const few = name.length <= 4 * limit ? name : name.slice(0, 2 * limit) + name.slice(-2 * limit)
-  const clean = few.replace(HIDDEN, '\ufffd').replace(SPACES, ' ').replace(PILED_UP, '$1').trim()
+  const clean = few.replace(SPACES, ' ').replace(HIDDEN, '\ufffd').replace(PILED_UP, '$1').trim()
   const characters = Array.from(clean)
   if (characters.length <= limit) return clean
   const tail = Math.floor(limit / 3)

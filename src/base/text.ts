@@ -6,3 +6,17 @@ export function capitalized(text: string): string {
 export function ownCopy(text: string): string {
   return Buffer.from(text).toString()
 }
+
+/**
+ * Characters that no untrusted text may bring to a terminal or a page: control and invisible ones, including
+ * bidirectional marks, line breaks, joiners and unusual spaces.
+ */
+export const HIDDEN = /[\u2800\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]|(?! )\p{Zs}/gu
+
+/** Stacked combining marks cover the neighbouring lines. The group has the few that may stay. */
+export const PILED_UP = /(\p{M}{3})\p{M}+/gu
+
+/** Escapes each UTF-16 code unit as JSON and YAML do: `\u001b`. */
+export function unicodeEscaped(text: string): string {
+  return text.replace(/[^]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`)
+}

@@ -157,7 +157,7 @@ function identityOf(socket: Socket): string | undefined {
   return shortened(names.find((name) => name.trim() !== '') ?? fingerprint256)
 }
 
-/** Replaces invisible and formatting characters with spaces. */
+/** Replaces invisible and formatting characters with spaces. The setting `clients` matches the result, so keep this rule. */
 function visible(name = ''): string {
   return name.replace(/[\p{C}\p{Z}]/gu, ' ')
 }

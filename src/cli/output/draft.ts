@@ -1,5 +1,6 @@
 /** Prints drafted routes as a configuration. Text from a description cannot leave its value or comment. Pure. */
 import wrapAnsi from 'wrap-ansi'
+import { flowYaml } from '../../config/flow-yaml.ts'
 import type { Draft, DraftRoute, Note } from '../../routing/openapi/draft.ts'
 import { sanitize, sanitizedJson } from './sanitize.ts'
 
@@ -57,10 +58,7 @@ function routeLines(
   anchors: Map<string, string>,
 ): string[] {
   const lines = [`  - path: ${scalar(path)}`]
-  const patterns = Object.entries(segments).map(
-    ([name, text]) => `${quoted(name)}: ${quoted(text)}`,
-  )
-  if (patterns.length > 0) lines.push(`    segments: { ${patterns.join(', ')} }`)
+  if (Object.keys(segments).length > 0) lines.push(`    segments: ${flowYaml(segments, quoted)}`)
   if (methods !== undefined) lines.push(`    methods: [${methods.join(', ')}]`)
   if (scope !== undefined) lines.push(`    scope: ${scalar(scope)}`)
   if (declare !== undefined) lines.push(...declareLines(declare, anchors))
@@ -69,7 +67,7 @@ function routeLines(
 
 /** A long list is printed once, with an anchor. `anchors` has the lists that were printed so far. */
 function declareLines(patterns: readonly string[], anchors: Map<string, string>): string[] {
-  const line = `    declare: [${patterns.map(quoted).join(', ')}]`
+  const line = `    declare: ${flowYaml(patterns, quoted)}`
   if (line.length <= WIDTH || patterns.length === 1) return [line]
   const known = anchors.get(line)
   if (known !== undefined) return [`    declare: *${known}`]

@@ -2,12 +2,7 @@
  * Sanitizes names for a terminal. Clients choose scopes, holder names, paths and request ids, and escape sequences
  * in them could erase or forge lines. Pure.
  */
-
-/** Control and invisible characters, including bidirectional marks, line breaks, joiners and unusual spaces. */
-const UNPLAIN = /[\u2800\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]|(?! )\p{Zs}/gu
-
-/** Stacked combining marks cover the lines above. No language needs more than a few. */
-const PILE = /(\p{M}{4})\p{M}+/gu
+import { HIDDEN, PILED_UP, unicodeEscaped } from '../../base/text.ts'
 
 /** Letters of scripts that run from right to left. */
 const RIGHT_TO_LEFT =
@@ -19,7 +14,7 @@ const LEFT_TO_RIGHT_MARK = '\u200e'
 /** `text` on one line, with `\u{1b}` for an escape character. */
 export function sanitize(text: string): string {
   if (/^[ -~]*$/.test(text)) return text
-  const visible = text.replace(PILE, '$1…').replace(UNPLAIN, escaped)
+  const visible = text.replace(PILED_UP, '$1…').replace(HIDDEN, escaped)
   return RIGHT_TO_LEFT.test(visible) ? visible + LEFT_TO_RIGHT_MARK : visible
 }
 
@@ -29,10 +24,5 @@ function escaped(character: string): string {
 
 /** JSON that is safe for a terminal. `JSON.stringify` escapes only the control characters below U+0020. */
 export function sanitizedJson(value: unknown): string {
-  return JSON.stringify(value).replace(UNPLAIN, (character) =>
-    Array.from(
-      { length: character.length },
-      (_, i) => `\\u${character.charCodeAt(i).toString(16).padStart(4, '0')}`,
-    ).join(''),
-  )
+  return JSON.stringify(value).replace(HIDDEN, unicodeEscaped)
 }

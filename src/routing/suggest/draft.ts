@@ -2,7 +2,9 @@
 import { parse } from 'yaml'
 import * as z from 'zod'
 import { memoize } from '../../base/memoize.ts'
+import { unicodeEscaped } from '../../base/text.ts'
 import type { Route } from '../../config/config.ts'
+import { flowYaml } from '../../config/flow-yaml.ts'
 import { hasOwnScope, routes as routesSchema, scopeOf } from '../../config/routes.ts'
 import { ONCE } from '../../config/values.ts'
 import { RequestHeaders } from '../../http/headers.ts'
@@ -47,7 +49,7 @@ export function draft(kind: RouteSuggestion['kind'], settings: DraftSettings): R
   const isImplied = declare === undefined && scope === scopeOf({ path })
   const entries = Object.entries({ ...settings, scope: isImplied ? undefined : scope })
     .filter(([, value]) => value !== undefined)
-    .map(([key, value]) => `${key}: ${formatValue(value)}`)
+    .map(([key, value]) => `${key}: ${flowYaml(value, quote)}`)
     .filter((entry) => !DEFAULT.test(entry))
   return {
     kind,
@@ -56,20 +58,11 @@ export function draft(kind: RouteSuggestion['kind'], settings: DraftSettings): R
   }
 }
 
-function formatValue(value: unknown): string {
-  if (typeof value === 'string') return quote(value)
-  if (Array.isArray(value)) return `[${value.map(formatValue).join(', ')}]`
-  if (typeof value !== 'object' || value === null) return String(value)
-  const entries = Object.entries(value).map(([key, item]) => `'${key}': ${formatValue(item)}`)
-  return `{ ${entries.join(', ')} }`
-}
-
 /** A YAML scalar in printable ASCII. */
 function quote(text: string): string {
   if (/^(?:pass|reject|many|enforce|observe|(?!TRUE|FALSE|NULL)[A-Z]+)$/.test(text)) return text
   if (/^[ -~]*$/.test(text)) return `'${text.replaceAll("'", "''")}'`
-  const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
-  return JSON.stringify(text).replace(/[^ -~]/g, escape)
+  return JSON.stringify(text).replace(/[^ -~]/g, unicodeEscaped)
 }
 
 export function toYaml(drafts: readonly RouteSuggestion[]): string {

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises'
 import { formatDuration } from '../../../base/duration.ts'
 import { asError } from '../../../base/errors.ts'
+import { HIDDEN } from '../../../base/text.ts'
 import type { Host } from '../../host.ts'
 import { STOP_SIGNALS, startChild } from './child.ts'
 import { withholdKeys } from './descriptors.ts'
@@ -52,7 +53,7 @@ async function runCommand(
   inherited: readonly number[],
 ): Promise<ExitStatus> {
   // Messages quote the proxy's responses, which must not control the terminal.
-  const say = (message: string) => host.say(message.replace(/\p{Cc}+/gu, ' '))
+  const say = (message: string) => host.say(message.replace(HIDDEN, ' '))
   // A closed pipe must not end the run. Also, Node makes a pipe non-blocking when it first opens the stream,
   // and that must not happen under the running command.
   process.stderr.on('error', () => undefined)
