@@ -1,4 +1,4 @@
-import { within, type Clock } from '../base/clock.ts'
+import { resultWithin, type Clock } from '../base/clock.ts'
 import { capitalized } from '../base/text.ts'
 import type { Fence } from '../fence/fence.ts'
 import { raisedByHand } from '../store/metadata.ts'
@@ -42,16 +42,12 @@ export class Overrides {
     this.#dependencies = dependencies
   }
 
-  async override(request: OverrideRequest): Promise<Raised | Problem> {
-    let done: Raised | Problem = STORE_TIMEOUT
-    const doing = this.#override(request)
-      .then((result) => void (done = result))
-      .catch((error: unknown) => {
-        if (!(error instanceof StoreError)) throw error
-        done = { ...STORE_TIMEOUT, detail: `${capitalized(error.message)}. ${MAYBE}` }
-      })
-    await within(this.#dependencies.clock, RECORDED_WITHIN_MS, doing)
-    return done
+  override(request: OverrideRequest): Promise<Raised | Problem> {
+    const doing = this.#override(request).catch((error: unknown) => {
+      if (!(error instanceof StoreError)) throw error
+      return { ...STORE_TIMEOUT, detail: `${capitalized(error.message)}. ${MAYBE}` }
+    })
+    return resultWithin(this.#dependencies.clock, RECORDED_WITHIN_MS, doing, STORE_TIMEOUT)
   }
 
   async #override({

@@ -1,6 +1,6 @@
 import { access, constants } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
-import { within, type Clock } from '../base/clock.ts'
+import { resultWithin, type Clock } from '../base/clock.ts'
 import { messageOf } from '../base/errors.ts'
 import { FOLDER_WITHIN_MS } from '../base/folder.ts'
 import { PAGE } from '../base/paths.ts'
@@ -90,15 +90,13 @@ const NO_COMMANDS =
   'the admin commands (fencing-proxy show, release, backup …) cannot reach this proxy'
 
 /** A disk that hangs counts as not writable. */
-async function isWritable(folder: string, clock: Clock): Promise<boolean> {
-  let isAllowed = false
+function isWritable(folder: string, clock: Clock): Promise<boolean> {
   // The slash makes it fail for a file.
   const checked = access(`${folder}/`, constants.W_OK | constants.X_OK).then(
-    () => void (isAllowed = true),
-    () => undefined,
+    () => true,
+    () => false,
   )
-  await within(clock, FOLDER_WITHIN_MS, checked)
-  return isAllowed
+  return resultWithin(clock, FOLDER_WITHIN_MS, checked, false)
 }
 
 function send(res: ServerResponse, { status, type, body }: ProbeResponse): void {

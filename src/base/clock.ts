@@ -26,11 +26,31 @@ const MAX_TIMEOUT_MS = 2 ** 31 - 1
 
 /** Whether `done` resolves within `ms`. */
 export function within(clock: Clock, ms: number, done: Promise<void>): Promise<boolean> {
+  return race(clock, ms, done, () => true, false)
+}
+
+/** The result of `work`, or `fallback` if that takes longer than `ms`. The work then goes on. */
+export function resultWithin<T>(
+  clock: Clock,
+  ms: number,
+  work: Promise<T>,
+  fallback: T,
+): Promise<T> {
+  return race(clock, ms, work, (result) => result, fallback)
+}
+
+function race<T, R>(
+  clock: Clock,
+  ms: number,
+  work: Promise<T>,
+  inTime: (result: T) => R,
+  late: R,
+): Promise<R> {
   return new Promise((resolve, reject) => {
-    const cancel = clock.after(ms, () => resolve(false))
-    done.then(() => {
+    const cancel = clock.after(ms, () => resolve(late))
+    work.then((result) => {
       cancel()
-      resolve(true)
+      resolve(inTime(result))
     }, reject)
   })
 }

@@ -1,4 +1,4 @@
-import { within, type Clock } from '../base/clock.ts'
+import { resultWithin, type Clock } from '../base/clock.ts'
 import type { Token } from '../base/token.ts'
 import { ignoreStoreError, type Store } from '../store/store.ts'
 import type { Fence } from './fence.ts'
@@ -14,13 +14,13 @@ export type MarkLookup = (scope: string) => Token | undefined | Promise<Token | 
 export function createMarkLookup(fence: Fence, store: Store, clock: Clock): MarkLookup {
   let isReading = false
   return (scope) => {
-    let mark = fence.cachedMark(scope)
-    if (mark !== undefined || isReading) return mark
+    const cached = fence.cachedMark(scope)
+    if (cached !== undefined || isReading) return cached
     isReading = true
     const reading = store
       .read(scope)
-      .then((row) => void (mark = row?.mark), ignoreStoreError)
+      .then((row) => row?.mark, ignoreStoreError)
       .finally(() => (isReading = false))
-    return within(clock, READ_WITHIN_MS, reading).then(() => mark)
+    return resultWithin(clock, READ_WITHIN_MS, reading, undefined)
   }
 }

@@ -5,7 +5,7 @@ import {
   timingSafeEqual,
   type KeyObject,
 } from 'node:crypto'
-import { within, type Clock } from '../base/clock.ts'
+import { resultWithin, type Clock } from '../base/clock.ts'
 import { LEGACY_HINTS } from '../base/legacy.ts'
 import { ignoreStoreError, KEY_BYTES, type Store } from '../store/store.ts'
 import { formatToken, parseToken, type Token } from '../base/token.ts'
@@ -179,13 +179,14 @@ export class Seals {
     return (this.#fetching = fetching)
   }
 
-  async #withTimeout(
+  #withTimeout(
     verifying: Promise<TokenRejection | undefined>,
   ): Promise<TokenRejection | undefined> {
-    let rejection: TokenRejection | undefined = UNAVAILABLE
-    const found = verifying.then((it) => void (rejection = it)).catch(ignoreStoreError)
-    await within(this.#clock, this.#responseTimeoutMs, found)
-    return rejection
+    const verified = verifying.catch((error: unknown) => {
+      ignoreStoreError(error)
+      return UNAVAILABLE
+    })
+    return resultWithin(this.#clock, this.#responseTimeoutMs, verified, UNAVAILABLE)
   }
 }
 

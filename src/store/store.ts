@@ -342,6 +342,6 @@ export class DiskError extends StoreError {}
 export class LockedError extends StoreError {}
 
 /** For `catch`, where a store failure needs no handling. Any other error is a bug, and is rethrown. */
-export function ignoreStoreError(error: unknown): void {
+export function ignoreStoreError(error: unknown): undefined {
   if (!(error instanceof StoreError)) throw error
 }

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { SourceMap, type SourceMapPayload } from 'node:module'
-import { monotonicClock, within } from '../base/clock.ts'
+import { monotonicClock, resultWithin } from '../base/clock.ts'
 import type { Log } from '../base/log.ts'
 
 type FailureEvent = 'request_failed' | 'lease_failed' | 'admin_failed'
@@ -17,15 +17,10 @@ const FIND_WITHIN_MS = 500
  * The source location of an error, such as `src/fence/fence.ts:212`. Uses source maps, because line numbers in the
  * bundle mean nothing to a reader.
  */
-export async function originOf(error: unknown): Promise<string | undefined> {
-  let found: string | undefined
-  const search = find(error).then(
-    (place) => void (found = place),
-    // The program was upgraded, or its disk fails.
-    () => undefined,
-  )
-  await within(monotonicClock, FIND_WITHIN_MS, search)
-  return found
+export function originOf(error: unknown): Promise<string | undefined> {
+  // It fails if the program was upgraded, or its disk fails.
+  const search = find(error).catch(() => undefined)
+  return resultWithin(monotonicClock, FIND_WITHIN_MS, search, undefined)
 }
 
 /** Cached by bundle position. Reading a source map is slow, and clients may trigger an error repeatedly. */

@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { within, type Clock } from '../../base/clock.ts'
+import { resultWithin, type Clock } from '../../base/clock.ts'
 import { HistoryError } from '../../telemetry/history/history.ts'
 import type { Endpoint, EndpointReport, EndpointRequest } from '../../http/endpoint.ts'
 import { drop } from '../../http/net/drop.ts'
@@ -92,30 +92,27 @@ export class PeerEndpoint implements Endpoint {
     return true
   }
 
-  async #isProven(signature: string, values: readonly string[]): Promise<boolean> {
-    let isProven = false
-    const checking = this.#seals
-      .isProven(signature, values, 'question')
-      .then((is) => void (isProven = is))
-      .catch(ignoreStoreError)
+  #isProven(signature: string, values: readonly string[]): Promise<boolean> {
+    const checking = this.#seals.isProven(signature, values, 'question').catch((error: unknown) => {
+      ignoreStoreError(error)
+      return false
+    })
     // The key is in the store, which may be unavailable.
-    await within(this.#clock, WITHIN_MS, checking)
-    return isProven
+    return resultWithin(this.#clock, WITHIN_MS, checking, false)
   }
 
-  async #read(req: IncomingMessage): Promise<string | undefined> {
-    const chunks: Buffer[] = []
-    let isComplete = false as boolean
+  #read(req: IncomingMessage): Promise<string | undefined> {
     const reading = async () => {
+      const chunks: Buffer[] = []
       try {
         for await (const chunk of req) chunks.push(chunk as Buffer)
-        isComplete = true
       } catch {
         // The other replica has disconnected.
+        return undefined
       }
+      return Buffer.concat(chunks).toString()
     }
-    await within(this.#clock, WITHIN_MS, reading())
-    return isComplete ? Buffer.concat(chunks).toString() : undefined
+    return resultWithin(this.#clock, WITHIN_MS, reading(), undefined)
   }
 
   /** As JSON: `{ answer }`, or `{ trouble }` if there is none. */

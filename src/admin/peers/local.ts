@@ -1,4 +1,4 @@
-import { within, type Clock } from '../../base/clock.ts'
+import { resultWithin, within, type Clock } from '../../base/clock.ts'
 import {
   HistoryError,
   type History,
@@ -64,9 +64,8 @@ export class Local implements Replies {
   }
 
   async history(query: HistoryQuery): Promise<HistoryEntry[]> {
-    let found: HistoryEntry[] | undefined
-    const finding = this.#history.find(query).then((entries) => void (found = entries))
-    await within(this.#clock, HISTORY_WITHIN_MS, finding)
+    const finding = this.#history.find(query)
+    const found = await resultWithin(this.#clock, HISTORY_WITHIN_MS, finding, undefined)
     if (found === undefined) throw new HistoryError(SLOW)
     return found
   }

@@ -1,4 +1,4 @@
-import { within, type Clock } from '../../base/clock.ts'
+import { resultWithin, type Clock } from '../../base/clock.ts'
 import { StoreError, type Store, type MarkRow } from '../../store/store.ts'
 
 /** The store's response, or an error message. */
@@ -49,15 +49,16 @@ export class Marks {
 
   async #ask<T>(query: () => Promise<T>): Promise<StoreResult<T>> {
     if (this.#overdue > 0) return { trouble: SILENT }
-    let result: StoreResult<T> = { trouble: SILENT }
     const asking = query().then(
-      (response) => void (result = { response }),
-      (error: unknown) => {
+      (response): StoreResult<T> => ({ response }),
+      (error: unknown): StoreResult<T> => {
         if (!(error instanceof StoreError)) throw error
-        result = { trouble: error.message }
+        return { trouble: error.message }
       },
     )
-    if (!(await within(this.#clock, WITHIN_MS, asking))) {
+    const late: StoreResult<T> = { trouble: SILENT }
+    const result = await resultWithin(this.#clock, WITHIN_MS, asking, late)
+    if (result === late) {
       this.#overdue++
       void asking.then(() => this.#overdue--)
     }

@@ -1,5 +1,5 @@
 import { Worker } from 'node:worker_threads'
-import { monotonicClock, within } from '../../base/clock.ts'
+import { monotonicClock, resultWithin, within } from '../../base/clock.ts'
 import type { Sender } from '../../base/sender.ts'
 import type { Limits, Warned } from './file.ts'
 import {
@@ -124,23 +124,23 @@ class SqliteHistory implements History {
   async find(query: HistoryQuery): Promise<HistoryEntry[]> {
     if (this.#searches >= MAX_SEARCHES) throw new HistoryError(SLOW)
     this.#searches++
-    let entries: HistoryEntry[] = []
     let isWanted = true
     const search = this.#searched.then(async () => {
-      if (!isWanted) return
+      if (!isWanted) return undefined
       // At least one: a running flush may hold all entries, and then fail and put them back.
       const isWritten = await this.#save(Math.max(1, this.#tally.waiting))
       const unwritten = isWritten ? [] : changesOf(this.#tally.newest).fresh
-      entries = await this.#ask('find', { query, unwritten })
+      return this.#ask('find', { query, unwritten })
     })
     this.#searched = search
       .catch(() => undefined)
       .then(() => {
         this.#searches--
       })
-    isWanted = await within(monotonicClock, FIND_WITHIN_MS, search)
-    if (!isWanted) throw new HistoryError(SLOW)
-    return entries
+    const entries = await resultWithin(monotonicClock, FIND_WITHIN_MS, search, undefined)
+    if (entries !== undefined) return entries
+    isWanted = false
+    throw new HistoryError(SLOW)
   }
 
   close(): Promise<void> {
