@@ -48,6 +48,17 @@ const RECORDS_TESTS = [
   'admin/findings/times',
 ]
 
+const RECORDER_TESTS = [
+  ...RECORDS_TESTS,
+  'admin/findings/conclude',
+  'admin/findings/invalid',
+  'admin/findings/proxies',
+  'admin/findings/names',
+  'admin/findings/counted-writes',
+  'telemetry/records/passed',
+  'telemetry/records/recorder',
+]
+
 /**
  * The files to mutate, most important first, each with its nearest tests. The tests run in this order until one
  * fails, and a surviving mutant runs them all. So list few, and the cheapest first. `x` stands for `test/x.test.ts`.
@@ -265,16 +276,11 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/admin/findings/route-table.ts': ['admin/findings/route-table'],
   'src/admin/findings/evidence.ts': ['admin/findings/refusals', ...RECENT_WRITES_TESTS],
 
-  'src/telemetry/records/recorder.ts': [
-    ...RECORDS_TESTS,
-    'admin/findings/conclude',
-    'admin/findings/invalid',
-    'admin/findings/proxies',
-    'admin/findings/names',
-    'admin/findings/counted-writes',
-    'telemetry/records/passed',
-    'telemetry/records/recorder',
-  ],
+  'src/telemetry/records/recorder.ts': RECORDER_TESTS,
+  'src/telemetry/records/routes.ts': RECORDER_TESTS,
+  'src/telemetry/records/regroup.ts': RECORDER_TESTS,
+  'src/telemetry/records/examples.ts': RECORDER_TESTS,
+  'src/telemetry/records/times.ts': RECORDER_TESTS,
   'src/telemetry/records/recent.ts': [
     'telemetry/records/recent',
     'telemetry/records/restore',

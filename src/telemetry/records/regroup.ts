@@ -1,0 +1,71 @@
+/** Brings the groups of refusals up to date with the settings and the time. */
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { backdateUnrouted, forgetGroup } from './adapt.ts'
+import { reclassify, type RecordSettings } from './reclassify.ts'
+import { hasUnlisted, type RefusalTable } from './refusal-table.ts'
+import { dropGroup } from './retention.ts'
+import { countResult } from './route-record.ts'
+import type { RouteRecords } from './routes.ts'
+import {
+  LISTED_MS,
+  NO_ROUTE,
+  OTHER_ROUTES,
+  OVERLAPPED,
+  type RefusalGroup,
+  type RouteRecord,
+} from './types.ts'
+
+/** Drops the old groups, and lists the others where the settings put them. */
+export function regroup(
+  routes: RouteRecords,
+  refusals: RefusalTable,
+  settings: RecordSettings,
+  now: number,
+): void {
+  const isOld = (group: RefusalGroup) =>
+    now - group.until > Math.min(settings.keepMs, refusals.isFull(group) ? NIGHTLY_MS : LISTED_MS)
+  const old = new Set(refusals.all().filter(isOld))
+  let hasNewRoute = false
+  for (const group of refusals.take()) {
+    if (old.has(group)) dropGroup(routes.of(group.route, group.isPass, group.until), group, true)
+    else if (place(routes, refusals, group, settings) && group.route === NO_ROUTE)
+      hasNewRoute = true
+  }
+  if (hasNewRoute) backdateUnrouted(routes.of(NO_ROUTE, false, now), refusals.all())
+}
+
+/**
+ * Lists the group where the settings put it. Its counts move too, so that a route's groups are among its writes.
+ * Returns whether it has changed.
+ */
+function place(
+  routes: RouteRecords,
+  refusals: RefusalTable,
+  group: RefusalGroup,
+  settings: RecordSettings,
+): boolean {
+  const next = group.route === OTHER_ROUTES ? group : reclassify(group, settings)
+  if (next === group) {
+    refusals.add(group)
+    return false
+  }
+  const record = routes.of(group.route, group.isPass, group.until)
+  forgetGroup(record, group)
+  if (next === undefined) {
+    dropGroup(record, group, hasUnlisted(group))
+  } else {
+    addCount(routes, group, -group.count)
+    refusals.add({ ...next, route: addCount(routes, next, next.count).route })
+  }
+  return true
+}
+
+function addCount(routes: RouteRecords, group: RefusalGroup, count: number): RouteRecord {
+  const record = routes.of(group.route, group.isPass, group.until)
+  if (group.reason === OVERLAPPED) return record
+  countResult(record, group.reason, count)
+  if (group.handling === 'observed') record.observed = Math.max(0, record.observed + count)
+  record.since = Math.min(record.since, group.since)
+  record.until = Math.max(record.until, group.until)
+  return record
+}
