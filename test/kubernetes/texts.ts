@@ -6,7 +6,7 @@ import * as manifest from '../../src/kubernetes/manifest.ts'
 
 export const inputOf = (text: string) => [{ name: 'standard input', bytes: Buffer.from(text) }]
 
-export const joined = (outcome: commands.Outcome) => ({
+export const joined = (outcome: commands.CommandResult) => ({
   ...outcome,
   output: [...outcome.output].join(''),
 })
