@@ -55,7 +55,7 @@ import { DataFolder } from './data-folder.ts'
 import { startErrorOf } from './errors.ts'
 import { reportHistory, reportReplica, reportTakeovers } from './events.ts'
 import { Recording } from './recording.ts'
-import { Settings } from './settings.ts'
+import { LiveSettings } from './settings.ts'
 import { StoreFiles } from './store-files.ts'
 
 /** How long a scrape of the metrics waits for the store. */
@@ -84,7 +84,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const certificates = await readCertificates(config)
   const log = build.log(config.log.level)
   const conditions = new Conditions(log)
-  const settings = new Settings(config, certificates, build, conditions)
+  const settings = new LiveSettings(config, certificates, build, conditions)
   const refusals = new ThrottledLog(log)
   const metrics = createMetrics({
     ready: (): boolean => core.replica.status.hasBegun,
@@ -191,7 +191,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
 
 type Core = ReturnType<typeof createCore>
 
-function createCore(settings: Settings, store: Store, build: Builders, telemetry: Telemetry) {
+function createCore(settings: LiveSettings, store: Store, build: Builders, telemetry: Telemetry) {
   const { clock } = build
   const { metrics, log, refusals, history } = telemetry
   const { config, announced } = settings.current

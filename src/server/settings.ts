@@ -52,7 +52,7 @@ export interface Snapshot extends ReportSettings {
 }
 
 /** Holds the one immutable snapshot that all components read. */
-export class Settings {
+export class LiveSettings {
   readonly #build: Builders
   readonly #conditions: Conditions
   /** Pinned connections belong to their clients, so they outlive a snapshot. */

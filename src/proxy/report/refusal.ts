@@ -2,8 +2,7 @@
 import { formatDuration } from '../../base/duration.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { isOvertaken } from '../../fence/admission.ts'
-import { BELOW_FLOOR } from '../../http/below-floor.ts'
-import { REFUSALS, type Refusal, type RefusalEntry } from '../../http/problems.ts'
+import { BELOW_FLOOR, REFUSALS, type Refusal, type RefusalEntry } from '../../http/problems.ts'
 import {
   failureOf,
   type Explanation,
