@@ -100,7 +100,7 @@ function standIns(clock: Clock, situation: Situation) {
         return Math.max(0, settledAt - now())
       },
       whenIdle: () => at(settledAt),
-      limitWaits(until: number) {
+      limitWaits(until: number, _settlingElsewhereMs: (scope: string) => number) {
         if (clock.now() >= until) take('refuse waits')
       },
     },
