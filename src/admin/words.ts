@@ -1,5 +1,6 @@
 /** Formats names, times, numbers and lists for the page and the commands. Names are untrusted client input. */
 import { unique } from '../base/lists.ts'
+import { quoted } from '../base/shell.ts'
 import { capitalized, HIDDEN, PILED_UP } from '../base/text.ts'
 
 /** Styled text. `strong` is for names and emphasis. */
@@ -160,24 +161,4 @@ export function thousands(count: number): string {
 export function command(verb: string, scope: string, ...others: readonly string[]): string {
   const words = [scope, ...others].map(quoted).join(' ')
   return `fencing-proxy ${verb} ${scope.startsWith('-') ? '-- ' : ''}${words}`
-}
-
-/** Quotes an argument so that no shell executes any part of it. */
-export function quoted(word: string): string {
-  if (/^[\w/.][\w/.:@%+,=-]*$/.test(word)) return word
-  const text = word.toWellFormed()
-  // Within single quotes, only fish treats \' and \\ as escapes. So both characters go in double quotes.
-  if (text.search(HIDDEN) === -1) return `'${text.replace(/['\\]+/g, doubleQuoted)}'`
-  // Some terminals act on control characters before a shell sees the quotes. A shell without $'…', such as dash,
-  // reads the rest as a single-quoted string. So it must contain no other quote.
-  const escaped = text
-    .replaceAll('\\', '\\x5c')
-    .replaceAll("'", '\\x27')
-    .replace(HIDDEN, (hidden) => encodeURIComponent(hidden).replaceAll('%', '\\x'))
-  return `$'${escaped}'`
-}
-
-/** For the middle of a text in single quotes. */
-function doubleQuoted(text: string): string {
-  return `'"${text.replaceAll('\\', '\\\\')}"'`
 }

@@ -5,7 +5,7 @@
 import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { quoted } from '../admin/words.ts'
+import { quoted } from '../base/shell.ts'
 import type { Reloaded } from '../admin/views.ts'
 import type { Conditions } from '../base/conditions.ts'
 import { asError } from '../base/errors.ts'

@@ -9,15 +9,24 @@ import { ALREADY_LOGGED, type Conditions } from '../base/conditions.ts'
 import { NIGHTLY_MS } from '../base/duration.ts'
 import { unique } from '../base/lists.ts'
 import { formatToken, highest, parseToken, type Token } from '../base/token.ts'
+import type { Config } from '../config/config.ts'
+import type { Digests } from '../fence/scope-renames.ts'
 import { LeasableScopes } from '../routing/leasable.ts'
 import { findRename, type Rename } from '../routing/rename.ts'
+import type { Routes } from '../routing/route.ts'
 import type { Store } from '../store/store.ts'
 import type { History, HistoryEntry } from '../telemetry/history/history.ts'
 import { MAX_SENDER } from '../telemetry/history/tally.ts'
 import { hasOnlySealedTokens } from './key-changes.ts'
 import { COMPARED_SCOPES, findTooLow, LowMarks, OF_MARKS } from './low-marks.ts'
 import { SavedState } from './saved-state.ts'
-import type { Snapshot } from './settings.ts'
+
+/** The part of the current settings that names scopes. */
+interface Snapshot {
+  readonly config: Config
+  readonly routes: Routes
+  readonly announced: { readonly names: Digests }
+}
 
 export interface RenameDependencies {
   readonly store: Store
@@ -56,8 +65,8 @@ export class RenameCheck {
   readonly #dependencies: RenameDependencies
   readonly #saved: SavedState<Naming>
   /** The settings that were last compared with the history. */
-  #compared: Snapshot['config'] | undefined
-  readonly #atStart: Snapshot['config']
+  #compared: Config | undefined
+  readonly #atStart: Config
   #renamed: LowMarks<Affected> | undefined
   #affected: readonly Affected[] = []
   #renamedAt = 0

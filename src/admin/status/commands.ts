@@ -2,7 +2,8 @@
 import type { Advice } from '../diagnosis/advice.ts'
 import type { Suggestion } from '../findings/finding.ts'
 import type { Launch, RoutesGiven } from '../views.ts'
-import { quoted, readable } from '../words.ts'
+import { quoted } from '../../base/shell.ts'
+import { readable } from '../words.ts'
 
 type Patterns = Pick<RoutesGiven, 'flag' | 'patterns'>
 

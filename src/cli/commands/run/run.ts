@@ -4,7 +4,6 @@ import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promi
 import { formatDuration } from '../../../base/duration.ts'
 import { asError } from '../../../base/errors.ts'
 import { HIDDEN } from '../../../base/text.ts'
-import type { Host } from '../../host.ts'
 import { STOP_SIGNALS, startChild } from './child.ts'
 import { withholdKeys } from './descriptors.ts'
 import { environmentOf } from './environment.ts'
@@ -21,6 +20,15 @@ import { readSettings, type RunFlags, type RunSettings } from './settings.ts'
 import { startWatchdog, type Watchdog } from './watchdog.ts'
 
 const MAX_NAMED_PROCESSES = 10
+
+/** What a run needs from the process. */
+interface Host {
+  /** Resolves with the first signal that asks for a stop. */
+  readonly stopSignal: Promise<NodeJS.Signals>
+  /** A run sets this when it has its own signal handlers. */
+  readonly hooks: { ownsSignals?: true }
+  readonly say: (message: string) => void
+}
 
 interface Run {
   readonly command: readonly string[]

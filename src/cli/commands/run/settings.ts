@@ -1,6 +1,6 @@
 /** Validates the flags of `run`, and reads the files that they name. */
 import { hostname } from 'node:os'
-import { quoted } from '../../../admin/words.ts'
+import { quoted } from '../../../base/shell.ts'
 import { MAX_DURATION_MS, formatDuration, parseDuration } from '../../../base/duration.ts'
 import { messageOf } from '../../../base/errors.ts'
 import { readTextFile } from '../../../base/text-file.ts'
