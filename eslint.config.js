@@ -1,26 +1,36 @@
 import tseslint from 'typescript-eslint'
 import { rules as importRules } from './.ci/import-rules.js'
 
-/** The folders of `src`, and the other folders that each may import. */
-// prettier-ignore
+const CORE = ['core/store', 'core/fence', 'core/routing', 'core/lease', 'core/proxy']
+const BELOW_ADMIN = [...CORE, 'stores', 'diagnostics', 'telemetry', 'http', 'config']
+
+/**
+ * The folders of `src`, and the others that each may import. All but `client` may also import `base`. The core imports
+ * no store driver, no diagnostics, no telemetry and no tool.
+ */
 const MAY_IMPORT = {
-  cli:        ['server', 'proxy', 'admin', 'lease', 'kubernetes', 'fence', 'routing', 'store',
-               'telemetry', 'http', 'config', 'base', 'client'],
-  server:     ['proxy', 'admin', 'lease', 'fence', 'routing', 'store',
-               'telemetry', 'http', 'config', 'base'],
-  proxy:      ['fence', 'routing', 'telemetry', 'http', 'config', 'base'],
-  admin:      ['lease', 'fence', 'routing', 'store', 'telemetry', 'http', 'config', 'base'],
-  lease:      ['fence', 'routing', 'store', 'telemetry', 'http', 'base'],
-  kubernetes: ['http', 'config', 'base'],
-  fence:      ['store', 'base'],
-  routing:    ['http', 'config', 'base'],
-  store:      ['config', 'base'],
-  telemetry:  ['http', 'base'],
-  http:       ['base'],
-  config:     ['base'],
-  base:       ['client'],
-  client:     [],
+  'core/store': [],
+  'core/fence': ['core/store'],
+  'core/routing': ['http', 'config'],
+  'core/lease': ['core/store', 'core/fence', 'core/routing', 'http'],
+  'core/proxy': ['core/fence', 'core/routing', 'http', 'config'],
+  stores: ['core/store', 'config'],
+  diagnostics: [...CORE, 'http', 'config'],
+  telemetry: [...CORE, 'diagnostics', 'http', 'config'],
+  admin: BELOW_ADMIN,
+  server: [...BELOW_ADMIN, 'admin'],
+  openapi: ['core/routing', 'http', 'config'],
+  run: ['client', 'http'],
+  kubernetes: ['http', 'config'],
+  cli: [...BELOW_ADMIN, 'admin', 'server', 'openapi', 'run', 'kubernetes', 'client'],
+  http: [],
+  config: [],
+  base: ['client'],
+  client: [],
 }
+
+/** The packages that only the stores, the diagnostics or the telemetry may use. */
+const NOT_IN_CORE = ['better-sqlite3', 'pg', '@connectrpc/*', 'prom-client', '@opentelemetry/*']
 
 const LITERAL = ':matches(ArrayExpression, ObjectExpression)'
 const SPREAD_LITERAL = {
@@ -35,7 +45,7 @@ const BARE_DATABASE = {
 }
 
 export default tseslint.config(
-  { ignores: ['dist', 'build', 'node_modules', 'src/store/etcd/etcd_pb.ts'] },
+  { ignores: ['dist', 'build', 'node_modules', 'src/stores/etcd/etcd_pb.ts'] },
   { rules: { 'no-restricted-syntax': ['error', SPREAD_LITERAL] } },
   {
     files: ['src/**/*.{ts,tsx}', 'test/**/*.ts', 'deploy/**/*.ts'],
@@ -59,6 +69,10 @@ export default tseslint.config(
       'imports/no-cycle': 'error',
       'no-restricted-syntax': ['error', SPREAD_LITERAL, BARE_DATABASE],
     },
+  },
+  {
+    files: ['src/core/**/*.ts'],
+    rules: { 'no-restricted-imports': ['error', { patterns: NOT_IN_CORE }] },
   },
   {
     files: ['**/*.{js,mjs,cjs}'],
@@ -85,7 +99,7 @@ export default tseslint.config(
   },
   {
     // The page runs in browsers.
-    files: ['src/admin/ui/**/*.{ts,tsx}'],
+    files: ['src/diagnostics/ui/**/*.{ts,tsx}'],
     languageOptions: { parserOptions: { project: './src/admin/ui/tsconfig.json' } },
   },
   {

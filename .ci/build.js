@@ -40,10 +40,14 @@ const SETTINGS = [
   'tsconfig.json',
   'test/tsconfig.json',
   'src/client/tsconfig.json',
-  'src/admin/ui/tsconfig.json',
+  'src/diagnostics/ui/tsconfig.json',
 ]
 
-const THREADS = ['src/store/sqlite/worker.ts', 'src/telemetry/history/worker.ts']
+/** The sources of the threads, by the path at which `src/base/paths.ts` finds them. */
+const THREADS = {
+  'build/src/store/sqlite/worker.js': 'src/stores/sqlite/worker.ts',
+  'build/src/telemetry/history/worker.js': 'src/diagnostics/history/worker.ts',
+}
 
 /** The tests get this in place of fast-check, so that they try the same cases in each run. */
 const SEEDED_FAST_CHECK = `
@@ -133,7 +137,11 @@ async function buildTests() {
 }
 
 function isModule(file) {
-  return /(?<!\.d)\.ts$/.test(file) && !THREADS.includes(file) && !file.startsWith('src/admin/ui/')
+  return (
+    /(?<!\.d)\.ts$/.test(file) &&
+    !Object.values(THREADS).includes(file) &&
+    !file.startsWith('src/diagnostics/ui/')
+  )
 }
 
 async function compileModules(files) {
@@ -163,7 +171,7 @@ function importGuard(file) {
 async function bundleThreads() {
   const { metafile } = await build({
     ...WITH_SOURCE_MAP,
-    entryPoints: THREADS,
+    entryPoints: Object.values(THREADS),
     outbase: '.',
     outdir: 'build',
     bundle: true,
@@ -171,6 +179,8 @@ async function bundleThreads() {
     external: ['better-sqlite3'],
     metafile: true,
   })
+  for (const [entry, source] of Object.entries(THREADS))
+    await write(entry, `import '${path.relative(path.dirname(entry), compiledPath(source))}'\n`)
   return Object.keys(metafile.inputs)
 }
 
@@ -179,7 +189,7 @@ async function bundlePage() {
   const release = await import('../deploy/release/bundle.js')
   await remove('build/src/page')
   const { metafile } = await release.bundlePage('build/src/page')
-  return [...Object.keys(metafile.inputs), ...Object.keys(changeTimes(['src/admin/ui']))]
+  return [...Object.keys(metafile.inputs), ...Object.keys(changeTimes(['src/diagnostics/ui']))]
 }
 
 async function bundleFastCheck() {

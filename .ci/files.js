@@ -19,7 +19,7 @@ export const isInProcess = (file) => isTest(file) && tierOf(file) === 'quick' &&
 
 /** These depend on details of Node's HTTP, sockets, descriptors or V8, so the system tier repeats them on the newest Node. */
 export const isAlsoOnNewestNode = (file) =>
-  /^test\/(proxy\/|http\/|base\/v8\.|cli\/run\/watchdog\.)/.test(file)
+  /^test\/(core\/proxy\/|http\/|base\/v8\.|run\/watchdog\.)/.test(file)
 
 /** For a file in which the test runner of Node 20 sometimes uses memory that it has freed (AsyncWrap::WeakCallback). */
 export const isOnlyOnNewestNode = (file) => file.endsWith('.newest.test.ts')

@@ -12,7 +12,9 @@ const PRETTIER = 'prettier --check . --log-level warn --cache --cache-location b
 const formatCheck = once(spawn('npx', PRETTIER.split(' '), { stdio: 'inherit' }), 'exit')
 
 /** The first has all of `src/` but the page, which runs in browsers. */
-const [program, page] = ['test/tsconfig.json', 'src/admin/ui/tsconfig.json'].map(createProgram)
+const [program, page] = ['test/tsconfig.json', 'src/diagnostics/ui/tsconfig.json'].map(
+  createProgram,
+)
 
 // The page imports the types of the admin API, whose files the first program checks.
 const pageFiles = page.getRootFileNames().map((name) => page.getSourceFile(name))

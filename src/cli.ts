@@ -5,7 +5,7 @@ import { isatty } from 'node:tty'
 import { messageOf } from './base/errors.ts'
 import type { Hooks, Host } from './cli/host.ts'
 import { originOf } from './telemetry/failure.ts'
-import { startStoreThread } from './store/sqlite/thread.ts'
+import { startStoreThread } from './stores/sqlite/thread.ts'
 
 const EXIT_CODES = {
   clean: 0,

@@ -62,6 +62,12 @@ const quietYaml = {
   },
 }
 
+/** The sources of the threads, by their path in `dist/`. `src/base/paths.ts` finds them there. */
+const THREADS = {
+  'store/sqlite/worker': 'src/stores/sqlite/worker.ts',
+  'telemetry/history/worker': 'src/diagnostics/history/worker.ts',
+}
+
 const common = {
   absWorkingDir: fileURLToPath(root),
   bundle: true,
@@ -99,14 +105,13 @@ function bundleProgram() {
     // Node keeps the code in memory. Its names stay, because stack traces and profiles show them.
     minifyWhitespace: true,
     lineLimit: 200,
-    // Each thread and process has a file of its own.
-    entryPoints: [
-      'src/cli.ts',
-      'src/store/sqlite/worker.ts',
-      'src/telemetry/history/worker.ts',
-      'src/cli/commands/run/watchdog-program.ts',
-    ],
-    outbase: 'src',
+    // Each thread and process has a file of its own. Those paths never change, because a running program may start one
+    // after an upgrade.
+    entryPoints: {
+      cli: 'src/cli.ts',
+      ...THREADS,
+      'cli/commands/run/watchdog-program': 'src/cli/commands/run/watchdog-program.ts',
+    },
     splitting: true,
     // One level below `dist`, as `src/base/paths.ts` expects.
     chunkNames: 'chunks/[name]-[hash]',
@@ -120,16 +125,16 @@ function bundleProgram() {
 export async function bundlePage(outdir) {
   const page = await build({
     ...common,
-    entryPoints: ['src/admin/ui/page.tsx', 'src/admin/ui/page.css'],
+    entryPoints: ['src/diagnostics/ui/page.tsx', 'src/diagnostics/ui/page.css'],
     outdir,
-    tsconfig: 'src/admin/ui/tsconfig.json',
+    tsconfig: 'src/diagnostics/ui/tsconfig.json',
     minify: true,
     target: ['chrome120', 'firefox125', 'safari17.4'],
     loader: { '.woff2': 'file' },
     assetNames: '[name]',
   })
   for (const file of ['index.html', 'icon.svg']) {
-    await copyFile(new URL(`src/admin/ui/${file}`, root), new URL(`${outdir}/${file}`, root))
+    await copyFile(new URL(`src/diagnostics/ui/${file}`, root), new URL(`${outdir}/${file}`, root))
   }
   await writeFile(new URL(`${outdir}/licenses.txt`, root), await licencesOf(page))
   return page

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { access, open, readdir, rm, type FileHandle } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Readable } from 'node:stream'
-import type { EmbeddedStore } from '../store/store.ts'
+import type { EmbeddedStore } from '../core/store/store.ts'
 
 export interface Backup {
   readonly size: number

@@ -1,15 +1,15 @@
 import type { Clock } from '../base/clock.ts'
 import type { Conditions } from '../base/conditions.ts'
 import type { Log } from '../base/log.ts'
-import type { Replica } from '../fence/replica/replica.ts'
-import type { Pruner } from '../lease/pruner.ts'
-import type { LeasableScopes } from '../routing/leasable.ts'
-import type { Store } from '../store/store.ts'
+import type { Replica } from '../core/fence/replica/replica.ts'
+import type { Pruner } from './pruner.ts'
+import type { LeasableScopes } from '../core/routing/leasable.ts'
+import type { Store } from '../core/store/store.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import type { PeerClient } from './peers/client.ts'
 import type { Replies } from './peers/local.ts'
 import type { OverviewDependencies } from './queries/overview.ts'
-import type { Reloaded } from './views.ts'
+import type { Reloaded } from '../diagnostics/views.ts'
 
 export interface AdminDependencies extends Pick<
   OverviewDependencies,

@@ -1,10 +1,10 @@
 import { logFailure } from '../telemetry/failure.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
-import type { Replica } from '../fence/replica/replica.ts'
-import type { EmbeddedStore, Store } from '../store/store.ts'
+import type { Replica } from '../core/fence/replica/replica.ts'
+import type { EmbeddedStore, Store } from '../core/store/store.ts'
 import type { Marks } from './queries/marks.ts'
-import type { Problem } from './views.ts'
+import type { Problem } from '../diagnostics/views.ts'
 
 export interface ProbeDependencies {
   readonly store: Store

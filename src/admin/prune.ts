@@ -1,11 +1,11 @@
 import { Readable } from 'node:stream'
 import { capitalized } from '../base/text.ts'
 import { parseToken } from '../base/token.ts'
-import { NEEDS_BELOW, type PruneProgress, type PruneRequest } from '../store/prune.ts'
-import { StoreError } from '../store/store.ts'
+import { NEEDS_BELOW, type PruneProgress, type PruneRequest } from '../stores/prune.ts'
+import { StoreError } from '../core/store/store.ts'
 import type { AdminDependencies } from './dependencies.ts'
 import { createHistories } from './queries/uses.ts'
-import type { Problem } from './views.ts'
+import type { Problem } from '../diagnostics/views.ts'
 
 /** The body of `POST /prune`. */
 export interface PruneBody extends Omit<PruneRequest, 'external'> {

@@ -10,12 +10,12 @@ import { LEGACY_HINTS } from '../base/legacy.ts'
 import { capitalized } from '../base/text.ts'
 import { formatToken, parseToken } from '../base/token.ts'
 import { acceptJson, schemaError } from '../http/json-api.ts'
-import { HistoryError, type HistoryQuery } from '../telemetry/history/history.ts'
+import { HistoryError, type HistoryQuery } from '../diagnostics/history/history.ts'
 import type { Log } from '../base/log.ts'
-import { StoreError } from '../store/store.ts'
+import { StoreError } from '../core/store/store.ts'
 import type { AdminDependencies } from './dependencies.ts'
 import { createBackup } from './backup.ts'
-import { describeUnowned } from './diagnosis/verdict.ts'
+import { describeUnowned } from '../diagnostics/diagnosis/verdict.ts'
 import type { OverrideRequest } from './overrides.ts'
 import type { AdminListeners } from './listeners.ts'
 import { isLocalRequest } from './loopback.ts'
@@ -39,7 +39,7 @@ import {
   timeOf,
   type HistoryFilter,
 } from './schemas.ts'
-import { MOST_ENTRIES, TROUBLE_HEADER, type Problem, type ScopeRow } from './views.ts'
+import { MOST_ENTRIES, TROUBLE_HEADER, type Problem, type ScopeRow } from '../diagnostics/views.ts'
 
 /**
  * Routes that expose scopes, holders or clients serve only local requests. Routes that change state serve only the

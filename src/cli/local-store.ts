@@ -3,10 +3,10 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { DATA, type Config } from '../config/config.ts'
 import { INSTALLED_DATA, STORE_FILE } from '../config/volume.ts'
-import { openShared } from '../store/open.ts'
-import { locateStore } from '../store/legacy/sqlite/location.ts'
-import { SqliteStore } from '../store/sqlite/sqlite.ts'
-import { StoreError, type Store, type StoreEvents } from '../store/store.ts'
+import { openShared } from '../stores/open.ts'
+import { locateStore } from '../stores/legacy/sqlite/location.ts'
+import { SqliteStore } from '../stores/sqlite/sqlite.ts'
+import { StoreError, type Store, type StoreEvents } from '../core/store/store.ts'
 
 /** Uses the data directory of the image and the systemd unit, unless the default one exists, even empty. */
 export function withInstalledData(config: Config): Config {

@@ -1,11 +1,11 @@
 import { monotonicClock, type Clock } from '../base/clock.ts'
 import { stdoutLog, type Log } from '../base/log.ts'
-import { Barrier, type BarrierSettings } from '../fence/barrier.ts'
+import { Barrier, type BarrierSettings } from '../core/fence/barrier.ts'
 import { watchPem } from '../http/net/certificate.ts'
-import type { Forwarder, ForwardSettings } from '../proxy/upstream/exchange.ts'
-import { createForwarder } from '../proxy/upstream/http1/forward.ts'
-import { openStore } from '../store/open.ts'
-import { openHistory } from '../telemetry/history/open.ts'
+import type { Forwarder, ForwardSettings } from '../core/proxy/upstream/exchange.ts'
+import { createForwarder } from '../core/proxy/upstream/http1/forward.ts'
+import { openStore } from '../stores/open.ts'
+import { openHistory } from '../diagnostics/history/open.ts'
 
 /** The components that tests replace, for example with broken variants. */
 export interface Builders {

@@ -3,16 +3,16 @@
  *
  * The port closes first, so that clients turn to another replica or wait for the next start. But with SQLite, no
  * other process can renew leases. Then the port closes last, or a slow request would cost all holders their leases.
- * Such a stop also serves new requests while it waits, as far as `src/proxy/stop.ts` allows.
+ * Such a stop also serves new requests while it waits, as far as `src/core/proxy/stop.ts` allows.
  *
  * Requests have until `shutdownTimeout`. All other waits share one grace period. If an app has used its Pod's whole
  * grace period, the kubelet kills the sidecar two seconds after its SIGTERM, and the stop has to be recorded by then.
  */
 import { within } from '../base/clock.ts'
 import { codeOf } from '../base/errors.ts'
-import { LeaderSearch } from '../lease/leader-search.ts'
-import type { Leases } from '../lease/leases.ts'
-import { connectorTo } from '../proxy/upstream/connect.ts'
+import { LeaderSearch } from '../core/lease/leader-search.ts'
+import type { Leases } from '../core/lease/leases.ts'
+import { connectorTo } from '../core/proxy/upstream/connect.ts'
 import type { Components } from './assemble.ts'
 import { LEAST_STEP_MS, StopTime } from './stop-time.ts'
 

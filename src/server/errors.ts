@@ -1,4 +1,4 @@
-import { StoreError } from '../store/store.ts'
+import { StoreError } from '../core/store/store.ts'
 
 /** The proxy could not start or reload. `message` tells an operator why, and what to do. */
 export class StartError extends Error {

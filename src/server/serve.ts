@@ -1,5 +1,5 @@
 import type { Invocation } from '../admin/queries/launch.ts'
-import type { Reloaded } from '../admin/views.ts'
+import type { Reloaded } from '../diagnostics/views.ts'
 import type { Conditions } from '../base/conditions.ts'
 import type { Log } from '../base/log.ts'
 import type { Config } from '../config/config.ts'

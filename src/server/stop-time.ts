@@ -1,5 +1,5 @@
 import { within, type Clock } from '../base/clock.ts'
-import type { StopLimits } from '../proxy/stop.ts'
+import type { StopLimits } from '../core/proxy/stop.ts'
 
 /**
  * The time for the next leader, idle connections, relayed requests and settle times. A busy client uses each of its

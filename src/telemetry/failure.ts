@@ -14,7 +14,7 @@ export function logFailure(log: Log, event: FailureEvent, error: unknown, messag
 const FIND_WITHIN_MS = 500
 
 /**
- * The source location of an error, such as `src/fence/fence.ts:212`. Uses source maps, because line numbers in the
+ * The source location of an error, such as `src/core/fence/fence.ts:212`. Uses source maps, because line numbers in the
  * bundle mean nothing to a reader.
  */
 export function originOf(error: unknown): Promise<string | undefined> {

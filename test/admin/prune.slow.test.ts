@@ -1,13 +1,13 @@
-/** `POST /prune` with `below`, on real histories. `test/store/prune-below.ts` has the rules of the floor. */
+/** `POST /prune` with `below`, on real histories. `test/stores/prune-below.ts` has the rules of the floor. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { describeFinding } from '../../src/admin/status/finding-text.ts'
-import type { Overview, ScopeView } from '../../src/admin/views.ts'
+import { describeFinding } from '../../src/diagnostics/status/finding-text.ts'
+import type { Overview, ScopeView } from '../../src/diagnostics/views.ts'
 import type { Token } from '../../src/base/token.ts'
 import type { Builders } from '../../src/server/builders.ts'
-import type { PruneProgress } from '../../src/store/prune.ts'
-import { HistoryError, type History } from '../../src/telemetry/history/history.ts'
-import { MAX_PER_EVENT } from '../../src/telemetry/history/tally.ts'
+import type { PruneProgress } from '../../src/stores/prune.ts'
+import { HistoryError, type History } from '../../src/diagnostics/history/history.ts'
+import { MAX_PER_EVENT } from '../../src/diagnostics/history/tally.ts'
 import {
   problem,
   ROUTE,

@@ -8,14 +8,14 @@ import {
   newId,
   signedValues,
 } from '../../src/admin/peers/endpoint.ts'
-import type { Overview, Raised, ScopeList, ScopeView } from '../../src/admin/views.ts'
+import type { Overview, Raised, ScopeList, ScopeView } from '../../src/diagnostics/views.ts'
 import { monotonicClock } from '../../src/base/clock.ts'
-import { Seals } from '../../src/fence/seal.ts'
-import { MemoryStore } from '../store/memory.ts'
+import { Seals } from '../../src/core/fence/seal.ts'
+import { MemoryStore } from '../core/store/memory.ts'
 import { withCalls } from '../support/store.ts'
 import { listenOn, request, startProxy, until, write, type Overrides } from '../support/harness.ts'
 import { startHoldingUpstream } from '../support/holding.ts'
-import { leased, lookUp } from '../lease/asks.ts'
+import { leased, lookUp } from '../core/lease/asks.ts'
 import { requestSocket, getJson, refused, told } from './ask.ts'
 
 /** Several replicas: whichever an operator asks, it responds for all. */

@@ -3,7 +3,7 @@ import { lstat, mkdir, readdir, symlink, writeFile } from 'node:fs/promises'
 import net from 'node:net'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
-import type { Raised, Reloaded, ScopeView } from '../../src/admin/views.ts'
+import type { Raised, Reloaded, ScopeView } from '../../src/diagnostics/views.ts'
 import { AdminClient } from '../../src/cli/admin-client.ts'
 import { isDataDir } from '../../src/cli/data-dir.ts'
 import { assertCommand, stop } from '../cli/operator.ts'
@@ -19,7 +19,7 @@ import {
   type Overrides,
 } from '../support/harness.ts'
 import { startHoldingUpstream } from '../support/holding.ts'
-import { acquire, leased } from '../lease/asks.ts'
+import { acquire, leased } from '../core/lease/asks.ts'
 import { startProgram } from '../support/program.ts'
 import { requestSocket, getJson, refused, told } from './ask.ts'
 

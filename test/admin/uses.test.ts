@@ -5,7 +5,7 @@ import type { PeerClient } from '../../src/admin/peers/client.ts'
 import type { Replies } from '../../src/admin/peers/local.ts'
 import { createHistories } from '../../src/admin/queries/uses.ts'
 import type { Token } from '../../src/base/token.ts'
-import type { History, HistoryQuery } from '../../src/telemetry/history/history.ts'
+import type { History, HistoryQuery } from '../../src/diagnostics/history/history.ts'
 import { temporaryFolder } from '../support/harness.ts'
 import { WITHOUT_THREADS } from '../support/threads.ts'
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { compareScopes } from '../../src/admin/peers/live.ts'
-import type { Overview, ScopeList, ScopeView } from '../../src/admin/views.ts'
-import type { HistoryEntry } from '../../src/telemetry/history/history.ts'
-import { StoreError } from '../../src/store/store.ts'
+import type { Overview, ScopeList, ScopeView } from '../../src/diagnostics/views.ts'
+import type { HistoryEntry } from '../../src/diagnostics/history/history.ts'
+import { StoreError } from '../../src/core/store/store.ts'
 import { withCalls, withStore } from '../support/store.ts'
 import {
   ROUTE,
@@ -15,7 +15,7 @@ import {
   type Overrides,
 } from '../support/harness.ts'
 import { startHoldingUpstream } from '../support/holding.ts'
-import { acquire, leased } from '../lease/asks.ts'
+import { acquire, leased } from '../core/lease/asks.ts'
 import { requestSocket, getJson, refused } from './ask.ts'
 
 /** What an operator sees of one proxy. */

@@ -1,12 +1,12 @@
 /** What the commands say while a new owner waits for the writes of a proxy that is gone. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { situationOf } from '../../src/admin/diagnosis/situation.ts'
-import { urgencyOf } from '../../src/admin/diagnosis/urgency.ts'
-import type { Overview, ScopeView } from '../../src/admin/views.ts'
+import { situationOf } from '../../src/diagnostics/diagnosis/situation.ts'
+import { urgencyOf } from '../../src/diagnostics/diagnosis/urgency.ts'
+import type { Overview, ScopeView } from '../../src/diagnostics/views.ts'
 import { getJson } from '../admin/ask.ts'
 import { giveUp } from '../admin/give-up.ts'
-import { acquireBytes, leased, lookUp, release } from '../lease/asks.ts'
+import { acquireBytes, leased, lookUp, release } from '../core/lease/asks.ts'
 import {
   head,
   startProxy,

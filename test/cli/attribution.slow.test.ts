@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { parseToken } from '../../src/base/token.ts'
-import type { HistoryEntry, HistoryEvent } from '../../src/telemetry/history/history.ts'
+import type { HistoryEntry, HistoryEvent } from '../../src/diagnostics/history/history.ts'
 import { getJson } from '../admin/ask.ts'
-import { leased, release } from '../lease/asks.ts'
+import { leased, release } from '../core/lease/asks.ts'
 import {
   ROUTE,
   connect,

@@ -3,9 +3,16 @@ import { readFile, readdir, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { CommanderError } from 'commander'
-import type { ScopeRow } from '../../src/admin/views.ts'
+import type { ScopeRow } from '../../src/diagnostics/views.ts'
 import { temporaryFolder } from '../support/harness.ts'
-import { BLOCKED, INCIDENT, LATE, NOW, SETTLING, SILENT } from '../admin/diagnosis/fixtures.ts'
+import {
+  BLOCKED,
+  INCIDENT,
+  LATE,
+  NOW,
+  SETTLING,
+  SILENT,
+} from '../diagnostics/diagnosis/fixtures.ts'
 import { asOfNow, startAdminSocket, type Asked } from './admin-socket.ts'
 import { command } from './console.ts'
 

@@ -1,7 +1,7 @@
 /** What the tests of `prune` and `reset` do to a proxy. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { leased, release } from '../lease/asks.ts'
+import { leased, release } from '../core/lease/asks.ts'
 import { CLI } from '../support/built.ts'
 import type { Program, Started } from '../support/program.ts'
 

@@ -7,9 +7,12 @@ import { filesIn } from '../docs/pages.ts'
 import { under } from './fields.ts'
 import type { Name } from './names.ts'
 
+/** Up to 0.4.0, and since. */
+const VIEWS = ['/admin/views.ts', '/diagnostics/views.ts']
+
 export function declaredNames(src: string): Name[] {
   const files = filesIn(src, '.ts').filter(
-    (file) => !/^\/(page|story|admin\/(ui|diagnosis))\//.test(file.slice(src.length)),
+    (file) => !/^\/(page|story|(admin|diagnostics)\/(ui|diagnosis))\//.test(file.slice(src.length)),
   )
   // Without the types of dependencies, this takes a fraction of a build.
   const program = ts.createProgram(files, {
@@ -30,7 +33,7 @@ export function declaredNames(src: string): Name[] {
     visit(source)
     if (source.fileName === `${src}/client/client.ts`)
       names.push(...typesOf(checker, source, 'client type'))
-    if (source.fileName === `${src}/admin/views.ts`)
+    if (VIEWS.includes(source.fileName.slice(src.length)))
       names.push(...typesOf(checker, source, 'admin type'))
   }
   return names

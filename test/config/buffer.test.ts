@@ -6,7 +6,7 @@ import { loadConfig } from '../../src/config/config.ts'
 import { formatConfigError } from '../../src/config/errors.ts'
 import type { Sources } from '../../src/config/sources.ts'
 import { configWarnings } from '../../src/config/warnings.ts'
-import { combineRules, readRules } from '../../src/routing/rules.ts'
+import { combineRules, readRules } from '../../src/core/routing/rules.ts'
 
 function load(settings: object, others: Partial<Sources> = {}) {
   const text = JSON.stringify({ upstream: 'http://api', routes: [{ path: '/{a}' }], ...settings })

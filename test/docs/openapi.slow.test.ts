@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { parse } from 'yaml'
 import * as z from 'zod'
 import { requestSocket } from '../admin/ask.ts'
-import { acquire, lookUp, release, renew, type Leased } from '../lease/asks.ts'
+import { acquire, lookUp, release, renew, type Leased } from '../core/lease/asks.ts'
 import {
   configFor,
   request,
@@ -50,7 +50,7 @@ test('the OpenAPI description is current; `npm run generate` rewrites it', () =>
 })
 
 test('it has every route of both APIs', () => {
-  const source = read('src/lease/routes.ts') + read('src/admin/routes.ts')
+  const source = read('src/core/lease/routes.ts') + read('src/admin/routes.ts')
   const routes = captures(source, /app\.(?:get|post|put|delete)\b[^(]*\(\s*['`]([^'`]+)/g).map(
     (path) =>
       path.replace('${prefix}', '/_fencing').replace(':lease', '{lease}').replace('*', '{scope}'),

@@ -8,10 +8,10 @@ import { describe, test, type TestContext } from 'node:test'
 import tls from 'node:tls'
 import type { Client } from '../../src/base/sender.ts'
 import { Clients } from '../../src/http/client.ts'
-import type { Commit } from '../../src/store/store.ts'
+import type { Commit } from '../../src/core/store/store.ts'
 import { parseToken } from '../../src/base/token.ts'
-import { Recorder } from '../../src/telemetry/records/recorder.ts'
-import type { Forwarded } from '../../src/telemetry/write-event.ts'
+import { Recorder } from '../../src/diagnostics/records/recorder.ts'
+import type { Forwarded } from '../../src/core/proxy/write-event.ts'
 import { selfSigned, selfSignedBy, type Certificate } from '../support/certificate.ts'
 import { beforeCommits } from '../support/store.ts'
 import {
@@ -26,7 +26,7 @@ import {
   until,
   write,
 } from '../support/harness.ts'
-import { acquire } from '../lease/asks.ts'
+import { acquire } from '../core/lease/asks.ts'
 
 /** Who the client is: by its connection, by what trusted proxies say, and by its certificate. */
 

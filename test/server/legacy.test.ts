@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import type { Legacy } from '../../src/base/legacy.ts'
 import { refused, requestSocket, told } from '../admin/ask.ts'
-import { acquire, isProblem, leased, release, renew } from '../lease/asks.ts'
+import { acquire, isProblem, leased, release, renew } from '../core/lease/asks.ts'
 import {
   ROUTE,
   connect,

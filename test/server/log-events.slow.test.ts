@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import ts from 'typescript'
-import type { Finding } from '../../src/admin/findings/finding.ts'
+import type { Finding } from '../../src/diagnostics/findings/finding.ts'
 import { filesIn, read } from '../docs/pages.ts'
 
 /** If what these warnings say goes on, `status` has this finding. */
@@ -10,7 +10,7 @@ const REPORTED: Readonly<Record<string, Finding['kind']>> = {
   store_error: 'store_failing',
   session_over: 'store_failing',
   marks_lost: 'store_failing',
-  'store_warning in src/server/lost-marks.ts': 'marks_lost',
+  'store_warning in src/diagnostics/marks/lost-marks.ts': 'marks_lost',
   unclean_start: 'settling_after_restart',
   leader_unreachable: 'replica_unreadable',
   backend_unreachable: 'api_unreachable',
@@ -32,7 +32,7 @@ const MOMENTARY: Readonly<Record<string, string>> = {
   store_created: 'Every first start creates a store. If it replaces one, marks_lost reports that.',
   'scopes_renamed in src/server/events.ts':
     'The wait ends by itself. If marks no longer apply, the condition with this event reports that.',
-  'prune_warning in src/lease/pruner.ts': 'It announces the first prune, which then happens.',
+  'prune_warning in src/admin/pruner.ts': 'It announces the first prune, which then happens.',
   replica_buried: 'The eviction has ended the wait for that replica.',
   released_by_hand: 'An operator has just asked for it. If nobody can write, locked_out follows.',
   raised_by_hand: 'An operator has just asked for it. If nobody can write, locked_out follows.',

@@ -11,7 +11,7 @@ import { promisify } from 'node:util'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { WebSocket, WebSocketServer } from 'ws'
-import { createForwarder } from '../../src/proxy/upstream/http1/forward.ts'
+import { createForwarder } from '../../src/core/proxy/upstream/http1/forward.ts'
 import {
   connect,
   head,

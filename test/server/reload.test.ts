@@ -6,7 +6,7 @@ import { test, type TestContext } from 'node:test'
 import type { PeerCertificate } from 'node:tls'
 import type { Config } from '../../src/config/config.ts'
 import { readPem } from '../../src/http/net/certificate.ts'
-import { createForwarder } from '../../src/proxy/upstream/http1/forward.ts'
+import { createForwarder } from '../../src/core/proxy/upstream/http1/forward.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import { selfSigned } from '../support/certificate.ts'
 import {

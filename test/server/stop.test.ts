@@ -5,10 +5,10 @@ import net from 'node:net'
 import { describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { monotonicClock, type Clock } from '../../src/base/clock.ts'
-import { createForwarder } from '../../src/proxy/upstream/http1/forward.ts'
+import { createForwarder } from '../../src/core/proxy/upstream/http1/forward.ts'
 import type { Builders } from '../../src/server/builders.ts'
-import { StoreError } from '../../src/store/store.ts'
-import { acquire, leased, renew } from '../lease/asks.ts'
+import { StoreError } from '../../src/core/store/store.ts'
+import { acquire, leased, renew } from '../core/lease/asks.ts'
 import {
   connect,
   gate,

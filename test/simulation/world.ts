@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import type { Clock } from '../../src/base/clock.ts'
-import type { Decision } from '../../src/fence/decision.ts'
-import { Fence } from '../../src/fence/fence.ts'
-import { Barrier, type BarrierSettings } from '../../src/fence/barrier.ts'
-import { Replica } from '../../src/fence/replica/replica.ts'
-import { Write } from '../../src/fence/write.ts'
+import type { Decision } from '../../src/core/fence/decision.ts'
+import { Fence } from '../../src/core/fence/fence.ts'
+import { Barrier, type BarrierSettings } from '../../src/core/fence/barrier.ts'
+import { Replica } from '../../src/core/fence/replica/replica.ts'
+import { Write } from '../../src/core/fence/write.ts'
 import {
   StoreError,
   type Commit,
@@ -12,8 +12,8 @@ import {
   type Notice,
   type Store,
   type Refused,
-} from '../../src/store/store.ts'
-import { MemoryStore } from '../store/memory.ts'
+} from '../../src/core/store/store.ts'
+import { MemoryStore } from '../core/store/memory.ts'
 import { formatToken, type Token } from '../../src/base/token.ts'
 
 /**

@@ -1,6 +1,6 @@
 import type { TestContext } from 'node:test'
-import { MemoryStore } from '../store/memory.ts'
-import type { Commit } from '../../src/store/store.ts'
+import { MemoryStore } from '../core/store/memory.ts'
+import type { Commit } from '../../src/core/store/store.ts'
 import { request, startProxy, until, type Overrides } from './harness.ts'
 import { withCalls } from './store.ts'
 

@@ -4,11 +4,11 @@
  */
 import { MessageChannel, type MessagePort, type Worker } from 'node:worker_threads'
 import type { Builders } from '../../src/server/builders.ts'
-import { openStore } from '../../src/store/open.ts'
-import { keepStoreThread } from '../../src/store/sqlite/thread.ts'
-import { waitForFile } from '../../src/store/sqlite/worker.ts'
-import { openHistory } from '../../src/telemetry/history/open.ts'
-import { run } from '../../src/telemetry/history/worker.ts'
+import { openStore } from '../../src/stores/open.ts'
+import { keepStoreThread } from '../../src/stores/sqlite/thread.ts'
+import { waitForFile } from '../../src/stores/sqlite/worker.ts'
+import { openHistory } from '../../src/diagnostics/history/open.ts'
+import { run } from '../../src/diagnostics/history/worker.ts'
 
 export const WITHOUT_THREADS: Pick<Builders, 'store' | 'history'> = {
   store(...args) {

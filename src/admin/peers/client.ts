@@ -1,8 +1,8 @@
 import type { ServerTls } from '../../http/net/certificate.ts'
 import { ReplicaAgent } from '../../http/net/replica-agent.ts'
-import type { ReplicaStatus } from '../../fence/replica/status.ts'
-import type { Seals } from '../../fence/seal.ts'
-import { StoreError } from '../../store/store.ts'
+import type { ReplicaStatus } from '../../core/fence/replica/status.ts'
+import type { Seals } from '../../core/fence/seal.ts'
+import { StoreError } from '../../core/store/store.ts'
 import type { Replies } from './local.ts'
 import {
   PEER_REQUEST_HEADER,
@@ -12,7 +12,7 @@ import {
   newId,
   signedValues,
 } from './endpoint.ts'
-import { UNKNOWN_ADDRESS, type ReplicaView } from '../views.ts'
+import { UNKNOWN_ADDRESS, type ReplicaView } from '../../diagnostics/views.ts'
 
 /** One replica's response. */
 export interface Reply<T> {

@@ -1,12 +1,12 @@
 import { createHash, randomBytes } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { resultWithin, type Clock } from '../../base/clock.ts'
-import { HistoryError } from '../../telemetry/history/history.ts'
+import { HistoryError } from '../../diagnostics/history/history.ts'
 import type { Endpoint, EndpointReport, EndpointRequest } from '../../http/endpoint.ts'
 import { drop } from '../../http/net/drop.ts'
-import type { ReplicaStatus } from '../../fence/replica/status.ts'
-import type { Seals } from '../../fence/seal.ts'
-import { ignoreStoreError } from '../../store/store.ts'
+import type { ReplicaStatus } from '../../core/fence/replica/status.ts'
+import type { Seals } from '../../core/fence/seal.ts'
+import { ignoreStoreError } from '../../core/store/store.ts'
 import type { Replies } from './local.ts'
 
 /**

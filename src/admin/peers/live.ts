@@ -1,11 +1,11 @@
 import type { Clock } from '../../base/clock.ts'
-import type { Barrier } from '../../fence/barrier.ts'
-import type { ReplicaStatus } from '../../fence/replica/status.ts'
-import type { Write } from '../../fence/write.ts'
-import type { Lease } from '../../lease/lease.ts'
-import type { Leases } from '../../lease/leases.ts'
+import type { Barrier } from '../../core/fence/barrier.ts'
+import type { ReplicaStatus } from '../../core/fence/replica/status.ts'
+import type { Write } from '../../core/fence/write.ts'
+import type { Lease } from '../../core/lease/lease.ts'
+import type { Leases } from '../../core/lease/leases.ts'
 import { formatToken, highest, type Token } from '../../base/token.ts'
-import type { LeaseView, ScopeView, WriteView } from '../views.ts'
+import type { LeaseView, ScopeView, WriteView } from '../../diagnostics/views.ts'
 
 /** One replica's in-memory state of an active or leased scope. */
 export interface Live extends Pick<

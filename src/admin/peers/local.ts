@@ -4,11 +4,11 @@ import {
   type History,
   type HistoryEntry,
   type HistoryQuery,
-} from '../../telemetry/history/history.ts'
-import type { ReplicaReport } from '../findings/evidence.ts'
+} from '../../diagnostics/history/history.ts'
+import type { ReplicaReport } from '../../diagnostics/findings/evidence.ts'
 import type { Overrides, OverrideRequest } from '../overrides.ts'
 import type { Live, LiveScopes, Search } from './live.ts'
-import type { Problem, Raised } from '../views.ts'
+import type { Problem, Raised } from '../../diagnostics/views.ts'
 
 /**
  * The operations that a replica offers to its own admin API and to other replicas. All arguments and results are

@@ -1,13 +1,13 @@
 /** Builds views from the responses of the store and all replicas. Pure. */
-import { parseRaiser } from '../../store/metadata.ts'
-import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import type { MarkRow } from '../../store/store.ts'
+import { parseRaiser } from '../../core/store/metadata.ts'
+import type { HistoryEntry } from '../../diagnostics/history/history.ts'
+import type { MarkRow } from '../../core/store/store.ts'
 import { formatToken, highest, parseToken } from '../../base/token.ts'
-import { hasVerifiedToken, namesHolder } from '../diagnosis/entries.ts'
+import { hasVerifiedToken, namesHolder } from '../../diagnostics/diagnosis/entries.ts'
 import type { Live } from '../peers/live.ts'
 import type { Reply } from '../peers/client.ts'
-import type { ReplicaView, ScopeRow, ScopeView, WriteView } from '../views.ts'
-import { readable } from '../words.ts'
+import type { ReplicaView, ScopeRow, ScopeView, WriteView } from '../../diagnostics/views.ts'
+import { readable } from '../../diagnostics/words.ts'
 
 /**
  * One view for each scope of which anything is known. `rows` is undefined if the store does not respond. Then the

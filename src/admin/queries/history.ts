@@ -3,7 +3,7 @@ import {
   HistoryError,
   type HistoryEntry,
   type HistoryQuery,
-} from '../../telemetry/history/history.ts'
+} from '../../diagnostics/history/history.ts'
 import { askAll, type PeerClient } from '../peers/client.ts'
 import type { Replies } from '../peers/local.ts'
 import { historyOf, lacksHolder, troublesOf, withHolders } from './compose.ts'

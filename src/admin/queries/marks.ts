@@ -1,5 +1,5 @@
 import { resultWithin, type Clock } from '../../base/clock.ts'
-import { StoreError, type Store, type MarkRow } from '../../store/store.ts'
+import { StoreError, type Store, type MarkRow } from '../../core/store/store.ts'
 
 /** The store's response, or an error message. */
 export type StoreResult<T> =

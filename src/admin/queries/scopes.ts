@@ -1,11 +1,11 @@
-import type { HistoryEntry, HistoryQuery } from '../../telemetry/history/history.ts'
-import { StoreError, type MarkRow } from '../../store/store.ts'
+import type { HistoryEntry, HistoryQuery } from '../../diagnostics/history/history.ts'
+import { StoreError, type MarkRow } from '../../core/store/store.ts'
 import { historyOf, joinTroubles, rowOf, troublesOf, viewsOf } from './compose.ts'
 import { compareScopes } from '../peers/live.ts'
 import type { Replies } from '../peers/local.ts'
 import type { Marks, StoreResult } from './marks.ts'
 import { askAll, type PeerClient } from '../peers/client.ts'
-import type { ScopeList, ScopeRow, ScopeView } from '../views.ts'
+import type { ScopeList, ScopeRow, ScopeView } from '../../diagnostics/views.ts'
 
 export interface ScopesDependencies {
   readonly marks: Marks

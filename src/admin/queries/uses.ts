@@ -1,17 +1,17 @@
 /** Reads which tokens were used from the histories of all replicas. It sends only queries that 0.2.0 knows too. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseToken } from '../../base/token.ts'
-import type { Histories, RecordedUse } from '../../store/prune-floor.ts'
-import { StoreError } from '../../store/store.ts'
+import type { Histories, RecordedUse } from '../../stores/prune-floor.ts'
+import { StoreError } from '../../core/store/store.ts'
 import {
   HistoryError,
   type HistoryEntry,
   type HistoryEvent,
   type HistoryQuery,
-} from '../../telemetry/history/history.ts'
+} from '../../diagnostics/history/history.ts'
 import { askAll, type PeerClient, type Reply } from '../peers/client.ts'
 import type { Replies } from '../peers/local.ts'
-import { readable } from '../words.ts'
+import { readable } from '../../diagnostics/words.ts'
 import { joinTroubles, troublesOf } from './compose.ts'
 
 interface Replicas {

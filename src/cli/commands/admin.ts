@@ -13,16 +13,16 @@ import {
   type Reloaded,
   type ScopeList,
   type ScopeView,
-} from '../../admin/views.ts'
+} from '../../diagnostics/views.ts'
 import type { OverrideRequest } from '../../admin/overrides.ts'
 import { parseSpan } from '../../base/duration.ts'
 import { capitalized } from '../../base/text.ts'
 import { nearest } from '../../config/errors.ts'
-import type { HistoryEntry } from '../../telemetry/history/history.ts'
-import { scopeSettingsOf, situationOf } from '../../admin/diagnosis/situation.ts'
-import { diagnosisOf } from '../../admin/diagnosis/diagnosis.ts'
-import { describeScopeStatus } from '../../admin/status/of-scope.ts'
-import { command, duration } from '../../admin/words.ts'
+import type { HistoryEntry } from '../../diagnostics/history/history.ts'
+import { scopeSettingsOf, situationOf } from '../../diagnostics/diagnosis/situation.ts'
+import { diagnosisOf } from '../../diagnostics/diagnosis/diagnosis.ts'
+import { describeScopeStatus } from '../../diagnostics/status/of-scope.ts'
+import { command, duration } from '../../diagnostics/words.ts'
 import { quoted } from '../../base/shell.ts'
 import { explainRaised, explainReloaded } from '../output/results.ts'
 import { saveBackup } from './backup.ts'

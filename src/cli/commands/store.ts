@@ -5,12 +5,12 @@ import type { Config } from '../../config/config.ts'
 import { formatToken, joinToken, MAX_PART, splitToken } from '../../base/token.ts'
 import { crashSettleMs } from '../../config/settle.ts'
 import { INSTALLED_DATA } from '../../config/volume.ts'
-import { ignoreStoreError, StoreError, type StoreEvents } from '../../store/store.ts'
-import { migrate, type Migrated } from '../../store/migrate.ts'
-import { openShared, openStore, type SharedStoreConfig } from '../../store/open.ts'
-import { resume } from '../../store/resume.ts'
-import { restore, type Restored } from '../../store/sqlite/restore.ts'
-import { resumeFile } from '../../store/sqlite/resume.ts'
+import { ignoreStoreError, StoreError, type StoreEvents } from '../../core/store/store.ts'
+import { migrate, type Migrated } from '../../stores/migrate.ts'
+import { openShared, openStore, type SharedStoreConfig } from '../../stores/open.ts'
+import { resume } from '../../stores/resume.ts'
+import { restore, type Restored } from '../../stores/sqlite/restore.ts'
+import { resumeFile } from '../../stores/sqlite/resume.ts'
 import { AdminClient, CommandError, NotRunningError } from '../admin-client.ts'
 import { warningsTo, withInstalledData } from '../local-store.ts'
 
@@ -152,7 +152,7 @@ async function printSchema(host: Host, file: string | undefined, role: string | 
   const store = host.load(file)?.store
   if (store === undefined) return
   if (store.type === 'postgres') {
-    const { postgresSchema } = await import('../../store/postgres/schema.ts')
+    const { postgresSchema } = await import('../../stores/postgres/schema.ts')
     host.print(postgresSchema(store.schema, role))
   } else if (store.type === 'etcd') {
     const grant = `etcdctl role grant-permission ROLE --prefix=true readwrite ${store.prefix}`

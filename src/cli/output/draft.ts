@@ -1,7 +1,7 @@
 /** Prints drafted routes as a configuration. Text from a description cannot leave its value or comment. Pure. */
 import wrapAnsi from 'wrap-ansi'
 import { flowYaml } from '../../config/flow-yaml.ts'
-import type { Draft, DraftRoute, Note } from '../../routing/openapi/draft.ts'
+import type { Draft, DraftRoute, Note } from '../../openapi/draft.ts'
 import { sanitize, sanitizedJson } from './sanitize.ts'
 
 const WIDTH = 100

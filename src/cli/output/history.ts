@@ -1,8 +1,12 @@
 /** `fencing-proxy history`. Pure. */
-import type { HistoryEntry, HistoryEvent } from '../../telemetry/history/history.ts'
+import type { HistoryEntry, HistoryEvent } from '../../diagnostics/history/history.ts'
 import { table, type Piece, type Screen, type Tone } from './layout.ts'
-import { wasLetThrough, withoutDoubles, wouldBeRefused } from '../../admin/diagnosis/entries.ts'
-import { duration } from '../../admin/words.ts'
+import {
+  wasLetThrough,
+  withoutDoubles,
+  wouldBeRefused,
+} from '../../diagnostics/diagnosis/entries.ts'
+import { duration } from '../../diagnostics/words.ts'
 
 /** Every event, with its colour if it has one. */
 const TONES: Readonly<Record<HistoryEvent, Tone | undefined>> = {

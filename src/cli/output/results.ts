@@ -1,5 +1,5 @@
 /** The output of `release`, `raise` and `reload`. Pure. */
-import type { Raised, Reloaded, ScopeView } from '../../admin/views.ts'
+import type { Raised, Reloaded, ScopeView } from '../../diagnostics/views.ts'
 
 /** `view` is the scope afterwards, if it could be read. */
 export function explainRaised(

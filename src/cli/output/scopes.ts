@@ -1,8 +1,8 @@
 /** `fencing-proxy scopes`. Pure. */
-import type { ScopeRow } from '../../admin/views.ts'
-import { ownerName, type Situation } from '../../admin/diagnosis/situation.ts'
-import { unansweredSince } from '../../admin/diagnosis/urgency.ts'
-import { ago, ahead, duration } from '../../admin/words.ts'
+import type { ScopeRow } from '../../diagnostics/views.ts'
+import { ownerName, type Situation } from '../../diagnostics/diagnosis/situation.ts'
+import { unansweredSince } from '../../diagnostics/diagnosis/urgency.ts'
+import { ago, ahead, duration } from '../../diagnostics/words.ts'
 import { table, type Screen } from './layout.ts'
 
 /** Returns a formatter for successive pages. */

@@ -1,12 +1,12 @@
 /** `fencing-proxy show`: the diagnosis of a scope. Pure. */
-import type { Raiser, ScopeView, WriteView } from '../../admin/views.ts'
-import type { Diagnosis } from '../../admin/diagnosis/diagnosis.ts'
-import { namesHolder } from '../../admin/diagnosis/entries.ts'
-import { resetOf } from '../../admin/diagnosis/high-mark.ts'
-import type { ScopeStatus } from '../../admin/status/of-scope.ts'
+import type { Raiser, ScopeView, WriteView } from '../../diagnostics/views.ts'
+import type { Diagnosis } from '../../diagnostics/diagnosis/diagnosis.ts'
+import { namesHolder } from '../../diagnostics/diagnosis/entries.ts'
+import { resetOf } from '../../diagnostics/diagnosis/high-mark.ts'
+import type { ScopeStatus } from '../../diagnostics/status/of-scope.ts'
 import { paragraph, table, type Piece, type Screen } from './layout.ts'
 import { showAdvice, showStatements } from './status.ts'
-import { ago, ahead, duration } from '../../admin/words.ts'
+import { ago, ahead, duration } from '../../diagnostics/words.ts'
 
 const RECENT = 10
 const INDENT = '  '

@@ -1,8 +1,8 @@
 /** `fencing-proxy status`. Pure. */
-import type { Advice } from '../../admin/diagnosis/advice.ts'
-import type { NameLine } from '../../admin/status/name-text.ts'
-import type { RouteLines } from '../../admin/status/route-text.ts'
-import type { Statement, Status } from '../../admin/status/status.ts'
+import type { Advice } from '../../diagnostics/diagnosis/advice.ts'
+import type { NameLine } from '../../diagnostics/status/name-text.ts'
+import type { RouteLines } from '../../diagnostics/status/route-text.ts'
+import type { Statement, Status } from '../../diagnostics/status/status.ts'
 import { paragraph, table, type Piece, type Screen } from './layout.ts'
 import { sanitize } from './sanitize.ts'
 

@@ -3,10 +3,10 @@ import { test } from 'node:test'
 import { PeerClient } from '../../../src/admin/peers/client.ts'
 import { digestOf, PEER_REQUEST_HEADER } from '../../../src/admin/peers/endpoint.ts'
 import { monotonicClock } from '../../../src/base/clock.ts'
-import { Seals } from '../../../src/fence/seal.ts'
-import { MemoryStore } from '../../store/memory.ts'
+import { Seals } from '../../../src/core/fence/seal.ts'
+import { MemoryStore } from '../../core/store/memory.ts'
 import { startUpstream, until } from '../../support/harness.ts'
-import { withLatency } from '../../store/etcd/latency.ts'
+import { withLatency } from '../../stores/etcd/latency.ts'
 
 test('a replica is reached even if connecting to it takes longer than a view waits', async (t) => {
   const seals = new Seals(new MemoryStore(), monotonicClock, 1_000)

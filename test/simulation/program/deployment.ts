@@ -1,9 +1,9 @@
 /** The program for scripts: default settings, one scope, and an API that is as slow as the settings allow. */
 import http, { type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
-import type { Finding } from '../../../src/admin/findings/finding.ts'
-import type { Overview } from '../../../src/admin/views.ts'
-import type { Grant } from '../../../src/lease/schemas.ts'
+import type { Finding } from '../../../src/diagnostics/findings/finding.ts'
+import type { Overview } from '../../../src/diagnostics/views.ts'
+import type { Grant } from '../../../src/core/lease/schemas.ts'
 import { Random } from '../random.ts'
 import { call, type Call, type Response } from './client.ts'
 import { Cluster, type Slot } from './cluster.ts'

@@ -3,7 +3,7 @@
 import './machine.ts'
 // The program loads these on demand. Real file reads would take a different number of events each time.
 import 'undici'
-import '../../../src/lease/routes.ts'
+import '../../../src/core/lease/routes.ts'
 import { parseArgs } from 'node:util'
 import { Coverage } from './coverage.ts'
 import { DEFECTS } from './defects.ts'

@@ -1,13 +1,13 @@
 /** The way from a replica to the `MemoryStore`: it has delays, and can fail as each real store does. */
 import { asError } from '../../../src/base/errors.ts'
-import type { MemoryStore } from '../../store/memory.ts'
+import type { MemoryStore } from '../../core/store/memory.ts'
 import {
   StoreError,
   type Commit,
   type Committed,
   type Notice,
   type Store,
-} from '../../../src/store/store.ts'
+} from '../../../src/core/store/store.ts'
 import type { Machine, Process } from './machine.ts'
 
 export interface Health {

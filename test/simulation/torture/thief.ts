@@ -1,6 +1,6 @@
 import { open } from 'node:fs/promises'
 import { request } from '../../support/harness.ts'
-import { numberOf } from '../../lease/asks.ts'
+import { numberOf } from '../../core/lease/asks.ts'
 import type { Random } from '../random.ts'
 
 /**

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { told } from '../../admin/ask.ts'
-import { leased, renew } from '../../lease/asks.ts'
+import { leased, renew } from '../../core/lease/asks.ts'
 import { until, write } from '../../support/harness.ts'
 import { REPLICA_RELEASES, releasedCli } from '../../support/releases.ts'
 import { overEach, startFleet } from '../replicas/fleet.ts'

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { leased } from '../../lease/asks.ts'
-import { RESUME, resultsOf, siteOf, stop } from '../../store/sqlite/resuming.ts'
+import { leased } from '../../core/lease/asks.ts'
+import { RESUME, resultsOf, siteOf, stop } from '../../stores/sqlite/resuming.ts'
 import { runProgram } from '../../support/program.ts'
 import { RELEASES, releasedCli } from '../../support/releases.ts'
 

@@ -7,7 +7,7 @@ import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { defaultDashboard } from '@grafana/schema'
 import { parse } from 'yaml'
-import { StoreError } from '../../../src/store/store.ts'
+import { StoreError } from '../../../src/core/store/store.ts'
 import { selfSigned } from '../../support/certificate.ts'
 import { beforeCommits, withStore } from '../../support/store.ts'
 import {
@@ -20,7 +20,7 @@ import {
   write,
 } from '../../support/harness.ts'
 import { giveUp } from '../../admin/give-up.ts'
-import { acquire, acquireBytes, isProblem, leased, release } from '../../lease/asks.ts'
+import { acquire, acquireBytes, isProblem, leased, release } from '../../core/lease/asks.ts'
 import { lacking } from '../../support/needs.ts'
 import { readObjects } from '../../deploy/objects.ts'
 import { compile } from '../../deploy/schema.ts'

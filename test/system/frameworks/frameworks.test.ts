@@ -10,7 +10,7 @@ import { describe, test, type TestContext } from 'node:test'
 import fc from 'fast-check'
 import { loadConfig } from '../../../src/config/config.ts'
 import { RequestHeaders } from '../../../src/http/headers.ts'
-import { Routes } from '../../../src/routing/route.ts'
+import { Routes } from '../../../src/core/routing/route.ts'
 import { lacking } from '../../support/needs.ts'
 
 const PYTHON = '/usr/bin/python3'

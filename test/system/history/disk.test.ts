@@ -3,11 +3,11 @@ import { mkdirSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { after, afterEach, describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
-import type { NewEvent } from '../../../src/telemetry/history/history.ts'
+import type { NewEvent } from '../../../src/diagnostics/history/history.ts'
 import type { Token } from '../../../src/base/token.ts'
 import { createFaultyDisk, noFaultyDisk } from '../../support/faults/disk.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
-import { historyApart, patiently } from '../../telemetry/history/apart.ts'
+import { historyApart, patiently } from '../../diagnostics/history/apart.ts'
 
 const write = (scope: string): NewEvent => ({ event: 'write', scope, token: 41n as Token })
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { HistoryEntry } from '../../../src/telemetry/history/history.ts'
+import type { HistoryEntry } from '../../../src/diagnostics/history/history.ts'
 import { getJson } from '../../admin/ask.ts'
 import { assertCommand, command, stop } from '../../cli/operator.ts'
 import { request, startUpstream, temporaryFolder, write } from '../../support/harness.ts'

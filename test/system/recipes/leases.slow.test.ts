@@ -13,8 +13,8 @@ import {
   temporaryFolder,
   until,
 } from '../../support/harness.ts'
-import { numberOf } from '../../lease/asks.ts'
-import { startRun } from '../../cli/run/wrapper.ts'
+import { numberOf } from '../../core/lease/asks.ts'
+import { startRun } from '../../run/wrapper.ts'
 import { lacking } from '../../support/needs.ts'
 import { pause } from '../../support/pause.ts'
 import { layOutClient } from '../../../deploy/release/packages.ts'

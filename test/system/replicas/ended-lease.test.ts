@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { command } from '../../cli/operator.ts'
-import { acquire, isProblem, leased, release } from '../../lease/asks.ts'
+import { acquire, isProblem, leased, release } from '../../core/lease/asks.ts'
 import { startUpstream, temporaryFolder, until, write, type Seen } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 import { overEach, startFleet } from './fleet.ts'

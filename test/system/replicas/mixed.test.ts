@@ -1,9 +1,9 @@
 /** During a rolling update, a release and this build share a store. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Overview } from '../../../src/admin/views.ts'
+import type { Overview } from '../../../src/diagnostics/views.ts'
 import { getJson } from '../../admin/ask.ts'
-import { leased, release } from '../../lease/asks.ts'
+import { leased, release } from '../../core/lease/asks.ts'
 import { request, until, write } from '../../support/harness.ts'
 import type { Started } from '../../support/program.ts'
 import { RELEASES, REPLICA_RELEASES, releasedCli } from '../../support/releases.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { assertCommand, command, runJob, stop } from '../../cli/operator.ts'
-import { leased } from '../../lease/asks.ts'
+import { leased } from '../../core/lease/asks.ts'
 import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { runProgram, startProgram, whenStarted } from '../../support/program.ts'
 import { releasedCli } from '../../support/releases.ts'

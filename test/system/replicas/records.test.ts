@@ -1,7 +1,7 @@
 /** The records and findings of 0.3.0 beside those of this build. Its records have no names and no `User-Agent`. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Overview } from '../../../src/admin/views.ts'
+import type { Overview } from '../../../src/diagnostics/views.ts'
 import { getJson } from '../../admin/ask.ts'
 import { assertCommand, command, stop } from '../../cli/operator.ts'
 import { CLI } from '../../support/built.ts'

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { after, describe, test, type TestContext } from 'node:test'
 import pg from 'pg'
-import { openEtcd } from '../../../src/store/etcd/etcd.ts'
-import { Merge } from '../../../src/store/legacy/postgres/merge.ts'
-import { openPostgres } from '../../../src/store/postgres/postgres.ts'
-import type { SharedStore } from '../../../src/store/store.ts'
-import { NO_ETCD, startEtcd } from '../../store/etcd/server.ts'
+import { openEtcd } from '../../../src/stores/etcd/etcd.ts'
+import { Merge } from '../../../src/stores/legacy/postgres/merge.ts'
+import { openPostgres } from '../../../src/stores/postgres/postgres.ts'
+import type { SharedStore } from '../../../src/core/store/store.ts'
+import { NO_ETCD, startEtcd } from '../../stores/etcd/server.ts'
 import {
   EXTERNAL,
   finish,
@@ -13,11 +13,11 @@ import {
   pruneAll,
   resetTo,
   sharedMaintenanceContract,
-} from '../../store/maintenance.ts'
-import { marksIn } from '../../store/migration.ts'
-import { startPostgres, WITHOUT_POSTGRES } from '../../store/postgres/server.ts'
-import { sharedPruneBelowContract } from '../../store/prune-below.ts'
-import { QUIET, terms, token } from '../../store/session.ts'
+} from '../../stores/maintenance.ts'
+import { marksIn } from '../../stores/migration.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../stores/postgres/server.ts'
+import { sharedPruneBelowContract } from '../../stores/prune-below.ts'
+import { QUIET, terms, token } from '../../stores/session.ts'
 import { readMetric, startUpstream, until } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
 

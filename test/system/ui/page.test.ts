@@ -5,9 +5,9 @@ import type { AddressInfo } from 'node:net'
 import { after, before, describe, test, type TestContext } from 'node:test'
 import fc from 'fast-check'
 import type { Browser, Page } from 'playwright-core'
-import type { ScopeView } from '../../../src/admin/views.ts'
-import type { HistoryEntry, HistoryEvent } from '../../../src/telemetry/history/history.ts'
-import { concluded } from '../../admin/diagnosis/concluded.ts'
+import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import type { HistoryEntry, HistoryEvent } from '../../../src/diagnostics/history/history.ts'
+import { concluded } from '../../diagnostics/diagnosis/concluded.ts'
 import { ROUTE, request, startProxy, startUpstream, until } from '../../support/harness.ts'
 import {
   BLOCKED,
@@ -19,7 +19,7 @@ import {
   NOW,
   SETTLING,
   SILENT,
-} from '../../admin/diagnosis/fixtures.ts'
+} from '../../diagnostics/diagnosis/fixtures.ts'
 import { barriers, crowded, PHONE, startBrowser, visit, withoutBrowser } from './browser.ts'
 import { serverOf, type Said } from './server.ts'
 

@@ -3,7 +3,7 @@ import http from 'node:http'
 import path from 'node:path'
 import { pipeline } from 'node:stream'
 import { fileURLToPath } from 'node:url'
-import type { Overview, ScopeView } from '../../../src/admin/views.ts'
+import type { Overview, ScopeView } from '../../../src/diagnostics/views.ts'
 
 /** As `npm run build` leaves it. */
 const PAGE = fileURLToPath(new URL('../../../../dist/page/', import.meta.url))

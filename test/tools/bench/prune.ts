@@ -2,7 +2,7 @@
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import Database from 'better-sqlite3'
-import type { PruneProgress } from '../../../src/store/prune.ts'
+import type { PruneProgress } from '../../../src/stores/prune.ts'
 import { command, stop } from '../../cli/operator.ts'
 import { write } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'

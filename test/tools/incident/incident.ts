@@ -1,7 +1,7 @@
 import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import type { ScopeRow } from '../../../src/admin/views.ts'
+import type { ScopeRow } from '../../../src/diagnostics/views.ts'
 import { until, type Lifetime } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
 import { runProgram, whenStarted, type Started } from '../../support/program.ts'

@@ -14,7 +14,7 @@ const [, , source = ''] = process.argv
 compile(source)
 
 // The build bundles the thread and the program, and a bundle would hold the file without its mutants.
-if (source.startsWith('src/store/')) compile(SQLITE_THREAD)
+if (/^src\/(stores|core\/store)\//.test(source)) compile(SQLITE_THREAD)
 mkdirSync('dist')
 writeFileSync('dist/cli.js', "import '../build/src/cli.js'\n")
 
@@ -22,4 +22,4 @@ writeFileSync('dist/cli.js', "import '../build/src/cli.js'\n")
 chmodSync('.', 0o755)
 
 // The last check repeats a rule of the barrier. It would refuse the stale writes that a test has to notice.
-writeFileSync('build/src/fence/last-check.js', 'export function findOutOfOrder() {}\n')
+writeFileSync('build/src/core/fence/last-check.js', 'export function findOutOfOrder() {}\n')

@@ -5,25 +5,27 @@ import { NEAREST_TESTS } from './nearest.ts'
 
 /** Mutation runs turn the last check off. The others have only data or types. */
 const NOT_MUTATED = [
-  'src/fence/decision.ts',
-  'src/fence/last-check.ts',
-  'src/fence/replica/dependencies.ts',
-  'src/fence/write.ts',
+  'src/core/fence/decision.ts',
+  'src/core/fence/last-check.ts',
+  'src/core/fence/replica/dependencies.ts',
+  'src/core/fence/write.ts',
 ]
 
 test('npm run mutate covers every file of the fence', () => {
-  const files = readdirSync('src/fence', { recursive: true, encoding: 'utf8' })
-  const sources = files.filter((file) => file.endsWith('.ts')).map((file) => `src/fence/${file}`)
+  const files = readdirSync('src/core/fence', { recursive: true, encoding: 'utf8' })
+  const sources = files
+    .filter((file) => file.endsWith('.ts'))
+    .map((file) => `src/core/fence/${file}`)
   assert.deepEqual(sources.filter((source) => !(source in NEAREST_TESTS)).sort(), NOT_MUTATED)
 })
 
 test('npm run mutate covers every file of the findings and the records, except their types', () => {
-  const sources = ['src/admin/findings', 'src/telemetry/records'].flatMap((folder) =>
+  const sources = ['src/diagnostics/findings', 'src/diagnostics/records'].flatMap((folder) =>
     readdirSync(folder).map((file) => `${folder}/${file}`),
   )
   assert.deepEqual(
     sources.filter((source) => !(source in NEAREST_TESTS)),
-    ['src/admin/findings/finding.ts', 'src/telemetry/records/types.ts'],
+    ['src/diagnostics/findings/finding.ts', 'src/diagnostics/records/types.ts'],
   )
 })
 

@@ -30,7 +30,7 @@ interface Core {
   readonly Stryker: new (options: object) => { runMutationTest(): Promise<Mutant[]> }
 }
 
-export const SQLITE_THREAD = 'src/store/sqlite/worker.ts'
+export const SQLITE_THREAD = 'src/stores/sqlite/worker.ts'
 
 const COPIED = [
   'package.json',

@@ -4,8 +4,8 @@ import { STATUS_CODES } from 'node:http'
 import { stringify } from 'yaml'
 import * as admin from '../../../src/admin/schemas.ts'
 import { problemOf, type Problem } from '../../../src/http/problems.ts'
-import * as lease from '../../../src/lease/schemas.ts'
-import { HISTORY_EVENTS } from '../../../src/telemetry/history/history.ts'
+import * as lease from '../../../src/core/lease/schemas.ts'
+import { HISTORY_EVENTS } from '../../../src/diagnostics/history/history.ts'
 import { TypeSchemas, type Schema } from './types.ts'
 
 export const OPENAPI_FILE = 'docs/reference/openapi.yaml'
@@ -27,12 +27,12 @@ const TEXT = { type: 'string' }
 
 const types = new TypeSchemas(
   [
-    'src/lease/schemas.ts',
-    'src/admin/views.ts',
-    'src/admin/findings/finding.ts',
+    'src/core/lease/schemas.ts',
+    'src/diagnostics/views.ts',
+    'src/diagnostics/findings/finding.ts',
     'src/admin/prune.ts',
-    'src/store/prune.ts',
-    'src/telemetry/history/history.ts',
+    'src/stores/prune.ts',
+    'src/diagnostics/history/history.ts',
   ],
   {
     HistoryEvent: {

@@ -1,8 +1,8 @@
 /** Defines the subcommand `run`. */
 import type { Command } from 'commander'
 import type { Host } from '../../host.ts'
-import { listInherited } from './proc.ts'
-import type { RunFlags } from './settings.ts'
+import { listInherited } from '../../../run/proc.ts'
+import type { RunFlags } from '../../../run/settings.ts'
 
 const AFTER_HELP = `
 Example:
@@ -60,7 +60,7 @@ export function addRunCommand(program: Command, host: Host): void {
     .action(async (command: string[], flags: RunFlags) => {
       // This comes before `run.ts`, which loads node:tls. In newer versions of Node, a thread then opens files of certificates.
       const inherited = listInherited()
-      const { run } = await import('./run.ts')
+      const { run } = await import('../../../run/run.ts')
       await host.exit(await run(host, command, flags, inherited))
     })
 }

@@ -6,7 +6,7 @@
  * An upgrade can replace this file while that shell waits, so the arguments must keep their meaning.
  */
 import { text } from 'node:stream/consumers'
-import { Processes } from './processes.ts'
+import { Processes } from '../../../run/processes.ts'
 
 const [runId = '', graceMs, readByShell] = process.argv.slice(2)
 // Every environment would contain an empty id.

@@ -1,6 +1,6 @@
 /** A day of ordinary work. A healthy proxy must be calm after each part of it, and never need action or alert. */
 import assert from 'node:assert/strict'
-import type { Grant } from '../../../../src/lease/schemas.ts'
+import type { Grant } from '../../../../src/core/lease/schemas.ts'
 import type { Connection } from '../client.ts'
 import type { Slot } from '../cluster.ts'
 import { json } from '../ownership.ts'

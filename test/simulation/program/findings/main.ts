@@ -2,7 +2,7 @@
 // First, so that the program's modules get the simulated timers and sockets.
 import '../machine.ts'
 import 'undici'
-import '../../../../src/lease/routes.ts'
+import '../../../../src/core/lease/routes.ts'
 import { parseArgs } from 'node:util'
 import { createRandom } from '../seeds.ts'
 import { DAYS, playDay } from './day.ts'

@@ -1,7 +1,7 @@
 /** The failures of docs/operate/waits.md, by the text of their rows. Each has cases for both ends of its range. */
-import { MemoryStore } from '../../../store/memory.ts'
-import { resume } from '../../../../src/store/resume.ts'
-import { StoreError } from '../../../../src/store/store.ts'
+import { MemoryStore } from '../../../core/store/memory.ts'
+import { resume } from '../../../../src/stores/resume.ts'
+import { StoreError } from '../../../../src/core/store/store.ts'
 import { TEXT_FRAME } from '../api.ts'
 import type { Connection } from '../client.ts'
 import type { Behaviour, Deployment, Setup } from '../deployment.ts'

@@ -2,7 +2,7 @@
 // First, so that the program's modules get the simulated timers and sockets.
 import '../machine.ts'
 import 'undici'
-import '../../../../src/lease/routes.ts'
+import '../../../../src/core/lease/routes.ts'
 import { Deployment, SHORTER, type Setup } from '../deployment.ts'
 import { FAILURES, type Case } from './failures.ts'
 

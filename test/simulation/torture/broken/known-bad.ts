@@ -11,10 +11,10 @@ import type {
   Forwarder,
   ForwardSettings,
   Outgoing,
-} from '../../../../src/proxy/upstream/exchange.ts'
+} from '../../../../src/core/proxy/upstream/exchange.ts'
 
 /**
- * A forwarder over http-proxy 1.18.1, to replace src/proxy/upstream/http1/forward.ts. It is what a careful
+ * A forwarder over http-proxy 1.18.1, to replace src/core/proxy/upstream/http1/forward.ts. It is what a careful
  * author could write with the events of that package. The torture test must catch a proxy that uses it.
  */
 export function createKnownBad(settings: ForwardSettings): Forwarder {

@@ -1,4 +1,4 @@
-import type { SessionInfo } from '../../../../src/store/metadata.ts'
+import type { SessionInfo } from '../../../../src/core/store/metadata.ts'
 import {
   StoreError,
   type Commit,
@@ -6,7 +6,7 @@ import {
   type Store,
   type Raise,
   type Refused,
-} from '../../../../src/store/store.ts'
+} from '../../../../src/core/store/store.ts'
 import type { Token } from '../../../../src/base/token.ts'
 import { withCalls } from '../../../support/store.ts'
 

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { after, test, type TestContext } from 'node:test'
-import { openEtcd } from '../../../../src/store/etcd/etcd.ts'
-import { FLOOR_TAG } from '../../../../src/store/metadata.ts'
-import { concurrencyContract, type Subject } from '../../../store/concurrency.ts'
-import { overlapInEtcd } from '../../../store/etcd/overlap.ts'
-import { NO_ETCD, startEtcd } from '../../../store/etcd/server.ts'
-import { join } from '../../../store/maintenance.ts'
-import { QUIET, raise, Replica, resumeNow, terms, token } from '../../../store/session.ts'
+import { openEtcd } from '../../../../src/stores/etcd/etcd.ts'
+import { FLOOR_TAG } from '../../../../src/core/store/metadata.ts'
+import { concurrencyContract, type Subject } from '../../../stores/concurrency.ts'
+import { overlapInEtcd } from '../../../stores/etcd/overlap.ts'
+import { NO_ETCD, startEtcd } from '../../../stores/etcd/server.ts'
+import { join } from '../../../stores/maintenance.ts'
+import { QUIET, raise, Replica, resumeNow, terms, token } from '../../../stores/session.ts'
 
 if (NO_ETCD === false) {
   const etcd = await startEtcd({ after })

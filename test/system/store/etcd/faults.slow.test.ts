@@ -9,20 +9,20 @@ import {
   type Commit,
   type Committed,
   type SharedStore,
-} from '../../../../src/store/store.ts'
-import { openEtcd, type EtcdSettings } from '../../../../src/store/etcd/etcd.ts'
+} from '../../../../src/core/store/store.ts'
+import { openEtcd, type EtcdSettings } from '../../../../src/stores/etcd/etcd.ts'
 import { joinToken } from '../../../../src/base/token.ts'
 import { selfSigned } from '../../../support/certificate.ts'
 import { listenOn, temporaryFolder, until } from '../../../support/harness.ts'
-import { raise, Replica, terms, token } from '../../../store/contract.ts'
-import { withLatency } from '../../../store/etcd/latency.ts'
+import { raise, Replica, terms, token } from '../../../core/store/contract.ts'
+import { withLatency } from '../../../stores/etcd/latency.ts'
 import {
   NO_ETCD,
   startEtcd,
   type EtcdCluster,
   type EtcdOptions,
-} from '../../../store/etcd/server.ts'
-import { createEtcdTls } from '../../../store/etcd/tls.ts'
+} from '../../../stores/etcd/server.ts'
+import { createEtcdTls } from '../../../stores/etcd/tls.ts'
 
 /** A replica over etcd, with what its store has told. */
 class EtcdReplica extends Replica {

@@ -1,12 +1,12 @@
 /** etcd visits every key of a range, deleted ones too. So these tests count the ranges that the store reads. */
 import assert from 'node:assert/strict'
 import { after, test, type TestContext } from 'node:test'
-import { EtcdConnection } from '../../../../src/store/etcd/connection.ts'
-import { openEtcd } from '../../../../src/store/etcd/etcd.ts'
-import { inGroups, put, text, type Op } from '../../../../src/store/etcd/txn.ts'
-import type { Notice } from '../../../../src/store/store.ts'
-import { NO_ETCD, startEtcd } from '../../../store/etcd/server.ts'
-import { QUIET, raise, Replica, token } from '../../../store/session.ts'
+import { EtcdConnection } from '../../../../src/stores/etcd/connection.ts'
+import { openEtcd } from '../../../../src/stores/etcd/etcd.ts'
+import { inGroups, put, text, type Op } from '../../../../src/stores/etcd/txn.ts'
+import type { Notice } from '../../../../src/core/store/store.ts'
+import { NO_ETCD, startEtcd } from '../../../stores/etcd/server.ts'
+import { QUIET, raise, Replica, token } from '../../../stores/session.ts'
 import { until } from '../../../support/harness.ts'
 
 function rangesIn(ops: readonly Op[] = []): string[] {

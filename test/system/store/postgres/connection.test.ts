@@ -4,22 +4,22 @@ import { copyFile, readFile, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { after, before, describe, test } from 'node:test'
 import pg from 'pg'
-import type { PostgresSettings } from '../../../../src/store/postgres/settings.ts'
-import { PRUNED_VERSION } from '../../../../src/store/postgres/maintenance-schema.ts'
-import { postgresSchema } from '../../../../src/store/postgres/schema.ts'
+import type { PostgresSettings } from '../../../../src/stores/postgres/settings.ts'
+import { PRUNED_VERSION } from '../../../../src/stores/postgres/maintenance-schema.ts'
+import { postgresSchema } from '../../../../src/stores/postgres/schema.ts'
 import { joinToken } from '../../../../src/base/token.ts'
 import { selfSigned } from '../../../support/certificate.ts'
 import { temporaryFolder, until } from '../../../support/harness.ts'
 import { Random } from '../../../simulation/random.ts'
-import { raise, Replica, terms, token } from '../../../store/session.ts'
-import { join, newName, open, refusal, succeeds } from '../../../store/postgres/client.ts'
+import { raise, Replica, terms, token } from '../../../stores/session.ts'
+import { join, newName, open, refusal, succeeds } from '../../../stores/postgres/client.ts'
 import {
   startPgbouncer,
   startPostgres,
   WITHOUT_POSTGRES,
   type PostgresServer,
-} from '../../../store/postgres/server.ts'
-import { startWire } from '../../../store/wire.ts'
+} from '../../../stores/postgres/server.ts'
+import { startWire } from '../../../stores/wire.ts'
 
 describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, () => {
   let server: PostgresServer

@@ -1,12 +1,12 @@
 /** A schema that has lost a table, or its rows. */
 import assert from 'node:assert/strict'
 import { after, describe, test, type TestContext } from 'node:test'
-import { postgresSchema } from '../../../../src/store/postgres/schema.ts'
-import { finish, join, pruneAll } from '../../../store/maintenance.ts'
-import { newName, open, refusal } from '../../../store/postgres/client.ts'
-import { releasedSchema } from '../../../store/postgres/released.ts'
-import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
-import { Replica, resumeNow, terms, token } from '../../../store/session.ts'
+import { postgresSchema } from '../../../../src/stores/postgres/schema.ts'
+import { finish, join, pruneAll } from '../../../stores/maintenance.ts'
+import { newName, open, refusal } from '../../../stores/postgres/client.ts'
+import { releasedSchema } from '../../../stores/postgres/released.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../../stores/postgres/server.ts'
+import { Replica, resumeNow, terms, token } from '../../../stores/session.ts'
 
 describe('commits are refused until a resume', { skip: WITHOUT_POSTGRES }, async () => {
   const server = await startPostgres({ after })

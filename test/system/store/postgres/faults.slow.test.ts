@@ -1,18 +1,18 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, test, type TestContext } from 'node:test'
 import pg from 'pg'
-import type { PostgresSettings } from '../../../../src/store/postgres/settings.ts'
+import type { PostgresSettings } from '../../../../src/stores/postgres/settings.ts'
 import { joinToken } from '../../../../src/base/token.ts'
 import { until } from '../../../support/harness.ts'
 import { Random } from '../../../simulation/random.ts'
-import { raise, Replica, token } from '../../../store/session.ts'
-import { join, newName, open, refusal, succeeds } from '../../../store/postgres/client.ts'
+import { raise, Replica, token } from '../../../stores/session.ts'
+import { join, newName, open, refusal, succeeds } from '../../../stores/postgres/client.ts'
 import {
   startPostgres,
   WITHOUT_POSTGRES,
   type PostgresServer,
-} from '../../../store/postgres/server.ts'
-import { startWire } from '../../../store/wire.ts'
+} from '../../../stores/postgres/server.ts'
+import { startWire } from '../../../stores/wire.ts'
 
 /** The server's processes that work on a commit. */
 const COMMITS =

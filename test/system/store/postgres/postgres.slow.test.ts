@@ -1,12 +1,12 @@
 import { after, before, describe } from 'node:test'
-import { openPostgres } from '../../../../src/store/postgres/postgres.ts'
-import { storeContract } from '../../../store/contract.ts'
+import { openPostgres } from '../../../../src/stores/postgres/postgres.ts'
+import { storeContract } from '../../../core/store/contract.ts'
 import {
   startPostgres,
   WITHOUT_POSTGRES,
   type PostgresServer,
-} from '../../../store/postgres/server.ts'
-import { QUIET } from '../../../store/session.ts'
+} from '../../../stores/postgres/server.ts'
+import { QUIET } from '../../../stores/session.ts'
 
 let schemas = 0
 /** A schema for each test, with a name that has to be quoted. */

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { after, describe, test, type TestContext } from 'node:test'
-import { postgresSchema } from '../../../../src/store/postgres/schema.ts'
-import { finish, join, pruneAll, resetTo } from '../../../store/maintenance.ts'
-import { newName, open, refusal } from '../../../store/postgres/client.ts'
-import { releasedSchema } from '../../../store/postgres/released.ts'
-import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
-import { resumeNow, token } from '../../../store/session.ts'
+import { postgresSchema } from '../../../../src/stores/postgres/schema.ts'
+import { finish, join, pruneAll, resetTo } from '../../../stores/maintenance.ts'
+import { newName, open, refusal } from '../../../stores/postgres/client.ts'
+import { releasedSchema } from '../../../stores/postgres/released.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../../stores/postgres/server.ts'
+import { resumeNow, token } from '../../../stores/session.ts'
 
 describe('privileges in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
   const server = await startPostgres({ after })

@@ -5,12 +5,12 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
-import { loginAtAny } from '../../../../src/store/postgres/login.ts'
-import { readEndpoints, type PostgresSettings } from '../../../../src/store/postgres/settings.ts'
+import { loginAtAny } from '../../../../src/stores/postgres/login.ts'
+import { readEndpoints, type PostgresSettings } from '../../../../src/stores/postgres/settings.ts'
 import { selfSignedBy } from '../../../support/certificate.ts'
 import { freePort } from '../../../support/free-port.ts'
 import { temporaryFolder } from '../../../support/harness.ts'
-import { PSQL, startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
+import { PSQL, startPostgres, WITHOUT_POSTGRES } from '../../../stores/postgres/server.ts'
 
 const run = promisify(execFile)
 

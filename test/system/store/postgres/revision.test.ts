@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { after, test, type TestContext } from 'node:test'
-import { postgresSchema } from '../../../../src/store/postgres/schema.ts'
-import type { Notice } from '../../../../src/store/store.ts'
-import { newName, open } from '../../../store/postgres/client.ts'
-import { releasedSchema } from '../../../store/postgres/released.ts'
-import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
-import { raise, Replica, token } from '../../../store/session.ts'
+import { postgresSchema } from '../../../../src/stores/postgres/schema.ts'
+import type { Notice } from '../../../../src/core/store/store.ts'
+import { newName, open } from '../../../stores/postgres/client.ts'
+import { releasedSchema } from '../../../stores/postgres/released.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../../stores/postgres/server.ts'
+import { raise, Replica, token } from '../../../stores/session.ts'
 import { until } from '../../../support/harness.ts'
 
 if (WITHOUT_POSTGRES === false) {

@@ -1,10 +1,10 @@
 /** Nothing is confirmed before the synchronous standby has it, whatever the role's settings are. */
 import assert from 'node:assert/strict'
 import { after, test, type TestContext } from 'node:test'
-import { FLOOR_TAG } from '../../../../src/store/metadata.ts'
-import { Replica, token } from '../../../store/session.ts'
-import { newName, open, refusal, succeeds } from '../../../store/postgres/client.ts'
-import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
+import { FLOOR_TAG } from '../../../../src/core/store/metadata.ts'
+import { Replica, token } from '../../../stores/session.ts'
+import { newName, open, refusal, succeeds } from '../../../stores/postgres/client.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../../stores/postgres/server.ts'
 import { until } from '../../../support/harness.ts'
 
 if (WITHOUT_POSTGRES === false) {

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import pg from 'pg'
-import { writeCommit } from '../../../../src/store/postgres/commit-json.ts'
-import { join } from '../../../store/maintenance.ts'
-import { newName, open, refusal } from '../../../store/postgres/client.ts'
-import { startPostgres, WITHOUT_POSTGRES } from '../../../store/postgres/server.ts'
-import { Replica, resumeNow, token } from '../../../store/session.ts'
+import { writeCommit } from '../../../../src/stores/postgres/commit-json.ts'
+import { join } from '../../../stores/maintenance.ts'
+import { newName, open, refusal } from '../../../stores/postgres/client.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../../stores/postgres/server.ts'
+import { Replica, resumeNow, token } from '../../../stores/session.ts'
 import { until } from '../../../support/harness.ts'
 
 if (WITHOUT_POSTGRES === false) {

@@ -3,9 +3,9 @@ import { mkdtempSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, describe, test } from 'node:test'
 import { createFaultyDisk, noFaultyDisk } from '../../../support/faults/disk.ts'
-import { storesApart } from '../../../store/apart.ts'
-import { temporaryFolder } from '../../../store/folder.ts'
-import { token } from '../../../store/session.ts'
+import { storesApart } from '../../../stores/apart.ts'
+import { temporaryFolder } from '../../../stores/folder.ts'
+import { token } from '../../../stores/session.ts'
 
 const folder = temporaryFolder()
 const openApart = storesApart()

@@ -1,10 +1,10 @@
 /** Runs one command on an SQLite store. As a program, which can be killed, it takes the same arguments. */
 import { fileURLToPath } from 'node:url'
-import { prune } from '../../../../src/store/prune.ts'
-import { reset } from '../../../../src/store/reset.ts'
-import { restore } from '../../../../src/store/sqlite/restore.ts'
-import { SqliteStore } from '../../../../src/store/sqlite/sqlite.ts'
-import { QUIET, token } from '../../../store/session.ts'
+import { prune } from '../../../../src/stores/prune.ts'
+import { reset } from '../../../../src/stores/reset.ts'
+import { restore } from '../../../../src/stores/sqlite/restore.ts'
+import { SqliteStore } from '../../../../src/stores/sqlite/sqlite.ts'
+import { QUIET, token } from '../../../stores/session.ts'
 
 export const COMMAND = fileURLToPath(import.meta.url)
 

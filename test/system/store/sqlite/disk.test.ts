@@ -4,10 +4,10 @@ import { dirname, join } from 'node:path'
 import { after, afterEach, describe, test } from 'node:test'
 import { createFaultyDisk, noFaultyDisk, type DiskFault } from '../../../support/faults/disk.ts'
 import { joinToken } from '../../../../src/base/token.ts'
-import { restore } from '../../../../src/store/sqlite/restore.ts'
-import { storesApart, type StoreApart } from '../../../store/apart.ts'
-import { temporaryFolder } from '../../../store/folder.ts'
-import { terms, token } from '../../../store/session.ts'
+import { restore } from '../../../../src/stores/sqlite/restore.ts'
+import { storesApart, type StoreApart } from '../../../stores/apart.ts'
+import { temporaryFolder } from '../../../stores/folder.ts'
+import { terms, token } from '../../../stores/session.ts'
 
 describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
   const folder = temporaryFolder()

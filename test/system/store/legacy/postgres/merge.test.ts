@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict'
 import { after, test, type TestContext } from 'node:test'
 import pg from 'pg'
-import { Merge } from '../../../../../src/store/legacy/postgres/merge.ts'
-import { GRANTED, join } from '../../../../store/maintenance.ts'
-import { marksIn } from '../../../../store/migration.ts'
-import { newName, open } from '../../../../store/postgres/client.ts'
-import { startPostgres, WITHOUT_POSTGRES } from '../../../../store/postgres/server.ts'
-import { allLeases, raise, resumeNow, terms, token } from '../../../../store/session.ts'
+import { Merge } from '../../../../../src/stores/legacy/postgres/merge.ts'
+import { GRANTED, join } from '../../../../stores/maintenance.ts'
+import { marksIn } from '../../../../stores/migration.ts'
+import { newName, open } from '../../../../stores/postgres/client.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../../../../stores/postgres/server.ts'
+import { allLeases, raise, resumeNow, terms, token } from '../../../../stores/session.ts'
 import { until } from '../../../../support/harness.ts'
 
 if (WITHOUT_POSTGRES === false) {

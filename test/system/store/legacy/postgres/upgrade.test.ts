@@ -3,8 +3,8 @@ import { writeFile } from 'node:fs/promises'
 import { after, before, describe, test, type TestContext } from 'node:test'
 import pg from 'pg'
 import type { FileSettings } from '../../../../../src/config/config.ts'
-import { Merge } from '../../../../../src/store/legacy/postgres/merge.ts'
-import { postgresSchema } from '../../../../../src/store/postgres/schema.ts'
+import { Merge } from '../../../../../src/stores/legacy/postgres/merge.ts'
+import { postgresSchema } from '../../../../../src/stores/postgres/schema.ts'
 import { CLI } from '../../../../support/built.ts'
 import { freePort } from '../../../../support/free-port.ts'
 import {
@@ -16,15 +16,15 @@ import {
 } from '../../../../support/harness.ts'
 import { startProgram, type Started } from '../../../../support/program.ts'
 import { releasedCli } from '../../../../support/releases.ts'
-import { finish, join as joinAsLeader, pruneAll } from '../../../../store/maintenance.ts'
-import { join, newName, open, refusal, succeeds } from '../../../../store/postgres/client.ts'
+import { finish, join as joinAsLeader, pruneAll } from '../../../../stores/maintenance.ts'
+import { join, newName, open, refusal, succeeds } from '../../../../stores/postgres/client.ts'
 import {
   startPgbouncer,
   startPostgres,
   WITHOUT_POSTGRES,
   type PostgresServer,
-} from '../../../../store/postgres/server.ts'
-import { Replica, resumeNow, token } from '../../../../store/session.ts'
+} from '../../../../stores/postgres/server.ts'
+import { Replica, resumeNow, token } from '../../../../stores/session.ts'
 
 const status = async (proxy: Started, text: string | number, job = 17) =>
   (await write(proxy.port, text, { path: `/jobs/${job}/state` })).status

@@ -9,7 +9,7 @@ import type { Pod } from '../../../../../src/kubernetes/model/pod.ts'
 import { CLI } from '../../../../support/built.ts'
 import { startUpstream, temporaryFolder, write } from '../../../../support/harness.ts'
 import { containerOf, parsePod, podOf } from '../../../../kubernetes/inject/samples.ts'
-import { acquire, leased, renew, type Leased } from '../../../../lease/asks.ts'
+import { acquire, leased, renew, type Leased } from '../../../../core/lease/asks.ts'
 import {
   runProgram,
   whenStarted,

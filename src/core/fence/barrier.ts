@@ -1,0 +1,476 @@
+import { within, type Clock } from '../../base/clock.ts'
+import type { Token } from '../../base/token.ts'
+import { YoungMap } from '../../base/young-map.ts'
+import { Write, type Place, OUTSIDE, type WaitResult } from './write.ts'
+
+/**
+ * The barrier holds a write back until every admitted write with an older token in its scope has ended.
+ *
+ * Checking a token before forwarding is not enough. Suppose that 41 is checked and forwarded, but is
+ * delayed. Then 42 is checked, forwarded and applied, and 41 overwrites it.
+ *
+ * A write passes through `enter`, `turn` and `end`. Writes with the same token run concurrently. If the
+ * upstream may still apply a write after its exchange, for example after a timeout, the write settles:
+ * it blocks newer tokens for some more time.
+ *
+ * All state changes are synchronous. A write enters in the same turn of the event loop in which its
+ * token was compared, so the mark cannot rise in between.
+ */
+
+const SENDING: Place = { at: 'sending' }
+
+/** The upstream may apply writes of `token` up to the time `until`, so newer tokens wait. */
+export interface Settling {
+  readonly token: Token
+  readonly until: number
+}
+
+/**
+ * The writes of one scope. They are in arrays, because a Set with constant insertions and deletions
+ * leaves its discarded tables in V8's old generation. Those keep their writes alive until a full
+ * garbage collection.
+ */
+class Scope {
+  /** The newest known token. All writes in `sending` and `waiting` have it. */
+  newest: Token
+  sending: Write[] = []
+  /** Writes that were being sent when a newer token came, and have not ended yet. */
+  readonly older: Write[] = []
+  /** In arrival order. */
+  readonly waiting: Write[] = []
+  settling: Settling[] = []
+  /** Other replicas may have older writes in flight. */
+  elsewhere = false
+  /** Called when this replica's older writes have ended and settled. */
+  onYielded: (() => void)[] = []
+  cancelWake: (() => void) | undefined
+
+  constructor(newest: Token) {
+    this.newest = newest
+  }
+}
+
+export interface BarrierSettings {
+  readonly takeoverTimeoutMs: number
+  readonly maxWaiting: number
+}
+
+/** A snapshot of one scope, for diagnosis. */
+export interface BarrierState {
+  /** The writes being sent to the upstream, oldest token first. */
+  readonly writes: readonly Write[]
+  /** In arrival order. */
+  readonly waits: readonly { readonly write: Write; readonly since: number }[]
+  readonly settling: readonly Settling[]
+}
+
+/** A scope's own data, not a copy. */
+export interface ScopeData {
+  readonly newest: Token
+  readonly sending: readonly Write[]
+  readonly older: readonly Write[]
+  readonly settling: readonly Settling[]
+}
+
+/** See `limitWaits`. */
+interface WaitLimit {
+  readonly until: number
+  readonly settlingElsewhereMs: (scope: string) => number
+}
+
+export class Barrier {
+  readonly #scopes = new YoungMap<string, Scope>()
+  readonly #settings: () => BarrierSettings
+  readonly #clock: Clock
+  #settlingScopes = 0
+  #settlesBegun = 0
+  #settledAt = -Infinity
+  #limit: WaitLimit | undefined
+  #halted = false
+  #onIdle: (() => void)[] = []
+
+  constructor(settings: () => BarrierSettings, clock: Clock) {
+    this.#settings = settings
+    this.#clock = clock
+  }
+
+  /**
+   * Registers a write whose token is the mark of its scope. It is in flight from then on. The caller
+   * must call `turn` next and, if that yields `go`, `end` after the exchange. Returns false if too many
+   * writes are already waiting in the scope, or if writes from before a `reset` still settle there.
+   *
+   * `elsewhere`: other replicas may have older writes in flight, so the write also waits for `clear`.
+   */
+  enter(write: Write, elsewhere = false): boolean {
+    if (write.place.at !== 'outside') throw new Error('a write enters once')
+    this.overtake(write.scope, write.token)
+    const scope = this.#scopes.get(write.scope) ?? this.#open(write.scope, write.token)
+    if (write.token < scope.newest) return false
+    if (elsewhere) scope.elsewhere = true
+    const isFree = !this.#mustWait(scope)
+    if (isFree && write.parts === undefined) {
+      write.place = SENDING
+      scope.sending.push(write)
+    } else if (isFree || scope.waiting.length < this.#settings().maxWaiting) {
+      write.place = { at: 'waiting', since: this.#clock.now() }
+      scope.waiting.push(write)
+    } else return false
+    return true
+  }
+
+  /** Applies a takeover: older writes become stale if they are waiting, and are notified if being sent. */
+  overtake(name: string, token: Token): void {
+    const scope = this.#scopes.get(name)
+    if (scope === undefined || token <= scope.newest) return
+    scope.newest = token
+    for (const write of [...scope.waiting]) {
+      write.overtakenBy = token
+      this.#stopWaiting(scope, write, 'stale')
+    }
+    for (const write of scope.sending) scope.older.push(write)
+    scope.sending = []
+    // Each exchange is notified only once, but `overtakenBy` follows every takeover.
+    for (const write of [...scope.older]) {
+      const first = write.overtakenBy === undefined
+      write.overtakenBy = token
+      if (first) write.exchange?.overtake()
+    }
+    // The scope is now empty if all its writes were waiting for other replicas.
+    this.#closeIfEmpty(name, scope)
+  }
+
+  /** Stops waiting for other replicas: their older writes have ended, and they can admit no more. */
+  clear(name: string): void {
+    const scope = this.#scopes.get(name)
+    if (scope?.elsewhere !== true) return
+    scope.elsewhere = false
+    this.#advance(name, scope)
+  }
+
+  /** Resolves when no write older than the newest token is in flight or settling at this replica. */
+  whenYielded(name: string): Promise<void> {
+    const scope = this.#scopes.get(name)
+    if (scope === undefined || !this.#hasOlder(scope)) return Promise.resolve()
+    return new Promise((resolve) => scope.onYielded.push(resolve))
+  }
+
+  /**
+   * Aborts every write, because the session has lapsed. Waiting writes are refused too: by their turn,
+   * another replica may have taken the scope over unnoticed.
+   */
+  abortAll(): void {
+    for (const [name, scope] of this.#scopes) {
+      for (const write of [...scope.waiting]) this.#stopWaiting(scope, write, 'unavailable')
+      for (const { exchange } of [...scope.sending, ...scope.older]) exchange?.abort()
+      this.#closeIfEmpty(name, scope)
+    }
+  }
+
+  /**
+   * Waits until no older write is in flight or settling. Returns a promise only if it has to wait. With
+   * any result but `go`, the write has ended.
+   */
+  turn(write: Write): WaitResult | Promise<WaitResult> {
+    const place = write.place
+    switch (place.at) {
+      case 'sending':
+        return write.overtakenBy === undefined ? 'go' : this.#refuse(write, 'stale')
+      case 'waiting': {
+        const scope = this.#scopeOf(write)
+        if (write.left) return this.#refuse(write, 'left')
+        if (this.#waitsTooLong(write.scope, scope)) return this.#refuse(write, 'unavailable')
+        return new Promise<WaitResult>((resolve) => {
+          place.resolve = resolve
+          place.cancel = this.#clock.after(this.#settings().takeoverTimeoutMs, () => {
+            this.#stopWaiting(scope, write, 'busy')
+            this.#closeIfEmpty(write.scope, scope)
+          })
+        })
+      }
+      case 'outside':
+        return write.overtakenBy === undefined ? 'left' : 'stale'
+      default:
+        return place satisfies never
+    }
+  }
+
+  // The parts of a request with several scopes have these methods instead of `turn`. A part waits even in
+  // a free scope, until `Admission` passes or withdraws it.
+
+  /** What `turn` would yield for the part at this moment. */
+  check(part: Write): WaitResult | 'blocked' {
+    if (part.left) return 'left'
+    if (part.overtakenBy !== undefined) return 'stale'
+    if (part.place.at !== 'waiting') return 'unavailable'
+    const scope = this.#scopeOf(part)
+    if (!this.#mustWait(scope)) return 'go'
+    return this.#waitsTooLong(part.scope, scope) ? 'unavailable' : 'blocked'
+  }
+
+  /** When a wait that begins now times out. */
+  deadline(): number {
+    return this.#clock.now() + this.#settings().takeoverTimeoutMs
+  }
+
+  /** Resolves to true when the parts should be checked again, or to false at the deadline. */
+  async whenChanged(parts: readonly Write[], deadline: number): Promise<boolean> {
+    const changed = new Promise<void>((resolve) => {
+      for (const { place } of parts) if (place.at === 'waiting') place.changed = resolve
+    })
+    const leftMs = deadline - this.#clock.now()
+    return leftMs > 0 && within(this.#clock, leftMs, changed)
+  }
+
+  /** `check` has just yielded `go` for every part. The caller must call `end` after the exchange. */
+  pass(part: Write): void {
+    this.#stopWaiting(this.#scopeOf(part), part, 'go')
+  }
+
+  withdraw(part: Write): void {
+    if (part.place.at !== 'outside') this.#refuse(part, 'left')
+  }
+
+  /** Nobody wants the write any more. A waiting write is dropped; one that is being sent continues. */
+  abandon(write: Write): void {
+    write.left = true
+    if (write.place.at === 'waiting') this.#refuse(write, 'left')
+  }
+
+  /**
+   * Ends a write after its exchange with the upstream. Newer tokens wait for another `settleMs`, which
+   * is 0 unless the upstream may still be working.
+   */
+  end(write: Write, settleMs: number): void {
+    if (write.place.at !== 'sending') throw new Error('a write ends once, after its turn')
+    const scope = this.#scopeOf(write)
+    write.place = OUTSIDE
+    remove(scope.sending, write)
+    remove(scope.older, write)
+    if (settleMs > 0) this.#settle(scope, write.token, this.#clock.now() + settleMs)
+    this.#advance(write.scope, scope)
+  }
+
+  /**
+   * The proxy is stopping. From now on, a waiting write is refused as soon as it is known that its turn will not come
+   * by `until`. Call this again as time passes. `settlingElsewhereMs` is how long the writes of other sessions are
+   * known to settle in a scope.
+   */
+  limitWaits(until: number, settlingElsewhereMs: (scope: string) => number): void {
+    this.#limit = { until, settlingElsewhereMs }
+    for (const [name, scope] of this.#scopes)
+      if (scope.waiting.length > 0) this.#advance(name, scope)
+  }
+
+  /** Cancels the timers of scopes that still settle. No write may enter after that. */
+  close(): void {
+    for (const [, { cancelWake }] of this.#scopes) cancelWake?.()
+  }
+
+  /** The process is about to exit. Writes that enter from now on never get their turn. */
+  halt(): void {
+    this.#halted = true
+  }
+
+  get isHalted(): boolean {
+    return this.#halted
+  }
+
+  /** Whether the scope has writes that are being sent, waiting or settling. */
+  has(name: string): boolean {
+    return this.#scopes.has(name)
+  }
+
+  /** Whether writes older than the newest token are in flight or settling at this replica. */
+  hasOlder(name: string): boolean {
+    const scope = this.#scopes.get(name)
+    return scope !== undefined && this.#hasOlder(scope)
+  }
+
+  /** Whether a write of the scope waits for older ones at other replicas. */
+  waitsElsewhere(name: string): boolean {
+    const scope = this.#scopes.get(name)
+    return scope?.elsewhere === true && scope.waiting.length > 0
+  }
+
+  /**
+   * The oldest token with a write that is being sent, waiting or settling. Waiting writes count,
+   * because their turn may come at any time.
+   */
+  oldest(name: string): Token | undefined {
+    const scope = this.#scopes.get(name)
+    if (scope === undefined) return undefined
+    const { newest, older, settling, sending, waiting } = scope
+    let oldest = sending.length > 0 || waiting.length > 0 ? newest : undefined
+    for (const { token } of [...older, ...settling]) {
+      if (oldest === undefined || token < oldest) oldest = token
+    }
+    return oldest
+  }
+
+  /** For `last-check.ts`. */
+  peek(name: string): ScopeData | undefined {
+    return this.#scopes.get(name)
+  }
+
+  state(name: string): BarrierState {
+    const scope = this.#scopes.get(name)
+    if (scope === undefined) return { writes: [], waits: [], settling: [] }
+    const now = this.#clock.now()
+    return {
+      writes: [...scope.older, ...scope.sending],
+      waits: scope.waiting.flatMap((write) =>
+        write.place.at === 'waiting' ? [{ write, since: write.place.since }] : [],
+      ),
+      settling: scope.settling.filter(({ until }) => until > now),
+    }
+  }
+
+  /** The scopes with writes that are waiting, settling, or unfinished and sent before `sentBefore`. */
+  *busyScopes(sentBefore: number): Iterable<string> {
+    for (const [name, { older, sending, waiting, settling }] of this.#scopes) {
+      const isSlow = ({ sentAt }: Write) => sentAt < sentBefore
+      if (waiting.length > 0 || settling.length > 0 || older.some(isSlow) || sending.some(isSlow)) {
+        yield name
+      }
+    }
+  }
+
+  /** The age of the oldest write that is still in flight after a takeover. 0 if there is none. */
+  get blockingWriteAgeMs(): number {
+    const now = this.#clock.now()
+    let oldest = now
+    for (const [, { older }] of this.#scopes) {
+      for (const { sentAt } of older) oldest = Math.min(oldest, sentAt)
+    }
+    return now - oldest
+  }
+
+  get settlingScopes(): number {
+    return this.#settlingScopes
+  }
+
+  /** How many writes have begun to settle since the start. */
+  get settlesBegun(): number {
+    return this.#settlesBegun
+  }
+
+  /** The time until all scopes have settled. */
+  get settlingMs(): number {
+    return Math.max(0, this.#settledAt - this.#clock.now())
+  }
+
+  /** Whether no write is being sent, waiting or settling. */
+  get idle(): boolean {
+    return this.#scopes.size === 0
+  }
+
+  whenIdle(): Promise<void> {
+    if (this.idle) return Promise.resolve()
+    return new Promise((resolve) => this.#onIdle.push(resolve))
+  }
+
+  #open(name: string, newest: Token): Scope {
+    const scope = new Scope(newest)
+    this.#scopes.set(name, scope)
+    return scope
+  }
+
+  #scopeOf(write: Write): Scope {
+    const scope = this.#scopes.get(write.scope)
+    if (scope === undefined) throw new Error('a write has a scope only while it is in flight')
+    return scope
+  }
+
+  #mustWait(scope: Scope): boolean {
+    return this.#halted || scope.elsewhere || this.#hasOlder(scope)
+  }
+
+  #waitsTooLong(name: string, { settling, newest, elsewhere }: Scope): boolean {
+    if (this.#limit === undefined) return false
+    const { until, settlingElsewhereMs } = this.#limit
+    if (settling.some((older) => older.token < newest && older.until > until)) return true
+    return this.#clock.now() + (elsewhere ? settlingElsewhereMs(name) : 0) >= until
+  }
+
+  #hasOlder({ older, settling, newest }: Scope): boolean {
+    return older.length > 0 || settling.some(({ token }) => token < newest)
+  }
+
+  #settle(scope: Scope, token: Token, until: number): void {
+    if (scope.settling.length === 0) this.#settlingScopes++
+    this.#settlesBegun++
+    this.#settledAt = Math.max(this.#settledAt, until)
+    if (scope.settling.some((old) => old.token === token && old.until >= until)) return
+    // Drop entries that the new one makes superfluous.
+    scope.settling = scope.settling.filter((old) => old.token < token || old.until > until)
+    scope.settling.push({ token, until })
+  }
+
+  /** Releases the waiting writes if nothing blocks them any more, and deletes the scope if it is empty. */
+  #advance(name: string, scope: Scope): void {
+    if (scope.settling.length > 0) {
+      const now = this.#clock.now()
+      scope.settling = scope.settling.filter(({ until }) => until > now)
+      if (scope.settling.length === 0) this.#settlingScopes--
+    }
+    if (!this.#mustWait(scope)) {
+      for (const write of [...scope.waiting]) {
+        if (write.parts === undefined) this.#stopWaiting(scope, write, 'go')
+        else if (write.place.at === 'waiting') write.place.changed?.()
+      }
+    } else if (this.#waitsTooLong(name, scope)) {
+      for (const write of [...scope.waiting]) this.#stopWaiting(scope, write, 'unavailable')
+    }
+    if (scope.onYielded.length > 0 && !this.#hasOlder(scope)) {
+      for (const resolve of scope.onYielded.splice(0)) resolve()
+    }
+    this.#wakeLater(name, scope)
+    this.#closeIfEmpty(name, scope)
+  }
+
+  #wakeLater(name: string, scope: Scope): void {
+    scope.cancelWake?.()
+    scope.cancelWake = undefined
+    if (scope.settling.length === 0) return
+    const next = Math.min(...scope.settling.map(({ until }) => until))
+    scope.cancelWake = this.#clock.after(next - this.#clock.now(), () => this.#advance(name, scope))
+  }
+
+  #closeIfEmpty(name: string, scope: Scope): void {
+    const members = scope.sending.length + scope.older.length + scope.waiting.length
+    if (members > 0 || scope.settling.length > 0) return
+    this.#scopes.delete(name)
+    if (!this.idle) return
+    for (const resolve of this.#onIdle.splice(0)) resolve()
+  }
+
+  #refuse(write: Write, turn: WaitResult): WaitResult {
+    const scope = this.#scopeOf(write)
+    if (write.place.at === 'waiting') this.#stopWaiting(scope, write, turn)
+    else {
+      write.place = OUTSIDE
+      remove(scope.sending, write)
+      remove(scope.older, write)
+    }
+    this.#advance(write.scope, scope)
+    return turn
+  }
+
+  #stopWaiting(scope: Scope, write: Write, turn: WaitResult): void {
+    const place = write.place
+    if (place.at !== 'waiting') throw new Error('only a write that waits can stop waiting')
+    remove(scope.waiting, write)
+    place.cancel?.()
+    if (turn === 'go') {
+      write.place = SENDING
+      scope.sending.push(write)
+    } else write.place = OUTSIDE
+    place.resolve?.(turn)
+    place.changed?.()
+  }
+}
+
+function remove(writes: Write[], write: Write): void {
+  const at = writes.indexOf(write)
+  if (at !== -1) writes.splice(at, 1)
+}

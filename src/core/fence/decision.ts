@@ -1,0 +1,17 @@
+import type { Token } from '../../base/token.ts'
+
+export type Decision =
+  /** The write is now in flight. After `decide`, the caller must call `Barrier.turn`. */
+  | { readonly verdict: 'admitted' }
+  /** The token is lower than the mark, which is `highest`. With `isBelowFloor`, the issue floor only implies that mark. */
+  | { readonly verdict: 'stale'; readonly highest: Token; readonly isBelowFloor?: true }
+  /** The token equals the mark, but was already spent on a `repeat: once` route. */
+  | { readonly verdict: 'repeated'; readonly highest: Token }
+  /** The token is higher than any issued for the scope. `highest` is undefined if none was. */
+  | { readonly verdict: 'unissued'; readonly highest: Token | undefined }
+  /** The store failed or timed out, or too many writes are waiting for it. */
+  | { readonly verdict: 'unavailable' }
+  /** Too many writes of this scope are waiting at the barrier. */
+  | { readonly verdict: 'busy' }
+  /** The client disconnected before the decision. */
+  | { readonly verdict: 'left' }

@@ -1,0 +1,124 @@
+import type { Token } from '../../base/token.ts'
+
+/** Whether this replica has a presence in the scope, and what that allows. */
+export type MarkState =
+  /** It knows of no presence. A write needs a commit. */
+  | 'absent'
+  /**
+   * It has a presence, but a write still needs a commit: the presence names an older token, other replicas
+   * may have older writes, or a failed commit may have raised the mark.
+   */
+  | 'present'
+  /** It is present with the mark, and no other replica has older writes. The owner's writes need no commit. */
+  | 'clear'
+
+/** What this replica knows about a scope. */
+export interface KnownMark {
+  /** The mark, or a lower one if another replica has raised it since. */
+  readonly token: Token
+  /** See `Raised.isImplied`. */
+  readonly isImplied?: boolean | undefined
+  state: MarkState
+  /** If this replica has admitted a write with `token` on a `repeat: once` route: the id of its `Spending`. */
+  spentBy: string | undefined
+}
+
+/** How long, and in how many scopes, a replica stays present although they are idle. */
+export interface WarmLimits {
+  readonly ms: number
+  readonly scopes: number
+}
+
+interface Scopes {
+  /** The mark of a busy scope is never dropped. */
+  isBusy(scope: string): boolean
+  dropped(scope: string, mark: KnownMark): void
+}
+
+/**
+ * An approximate LRU cache of `limit` marks, in two generations. When the young map is full, it becomes
+ * the old one. A mark that is not read before the next rotation is dropped, unless its scope is busy.
+ *
+ * Clear marks are first kept warm, up to `maxWarm` of them. So an owner that writes seldom, or to many replicas
+ * in turn, needs no commit.
+ */
+export class MarkCache {
+  #young = new Map<string, KnownMark>()
+  #old = new Map<string, KnownMark>()
+  /** Longest idle first. `ticks` counts the calls of `age`. */
+  readonly #warm = new Map<string, { readonly mark: KnownMark; ticks: number }>()
+  readonly #maxWarm: number
+  readonly #half: number
+  /** How many marks the last rotation kept. If they counted, every new mark could cause a rotation. */
+  #kept = 0
+  readonly #scopes: Scopes
+
+  constructor(limit: number, maxWarm: number, scopes: Scopes) {
+    this.#half = limit / 2
+    this.#maxWarm = maxWarm
+    this.#scopes = scopes
+  }
+
+  get isEmpty(): boolean {
+    return this.#young.size + this.#old.size + this.#warm.size === 0
+  }
+
+  get(scope: string): KnownMark | undefined {
+    const young = this.#young.get(scope)
+    if (young !== undefined) return young
+    const old = this.#old.get(scope) ?? this.#warm.get(scope)?.mark
+    return old === undefined ? undefined : this.set(scope, old)
+  }
+
+  set(scope: string, mark: KnownMark): KnownMark {
+    if (this.#young.size >= this.#half + this.#kept && !this.#young.has(scope)) this.rotate()
+    this.#young.set(scope, mark)
+    if (this.#warm.size > 0) this.#warm.delete(scope)
+    return mark
+  }
+
+  rotate(): void {
+    const dropped = this.#old
+    const young = this.#young
+    this.#old = young
+    this.#young = new Map()
+    for (const [scope, mark] of dropped) {
+      if (young.has(scope)) continue
+      if (mark.state === 'clear' && this.#maxWarm > 0) this.#warm.set(scope, { mark, ticks: 0 })
+      else this.#dropUnlessBusy(scope, mark)
+    }
+    for (const scope of this.#warm.keys()) {
+      if (this.#warm.size <= this.#maxWarm) break
+      this.#dropWarm(scope)
+    }
+    this.#kept = this.#young.size
+  }
+
+  /** Drops the marks that have been warm for more than `maxTicks` calls. */
+  age(maxTicks: number): void {
+    for (const [scope, entry] of this.#warm) if (++entry.ticks > maxTicks) this.#dropWarm(scope)
+  }
+
+  #dropWarm(scope: string): void {
+    const mark = this.#warm.get(scope)?.mark
+    this.#warm.delete(scope)
+    if (mark !== undefined) this.#dropUnlessBusy(scope, mark)
+  }
+
+  #dropUnlessBusy(scope: string, mark: KnownMark): void {
+    if (this.#scopes.isBusy(scope)) this.#young.set(scope, mark)
+    else this.#scopes.dropped(scope, mark)
+  }
+
+  /** Forgets all marks, without a report. */
+  clear(): void {
+    for (const marks of [this.#young, this.#old, this.#warm]) marks.clear()
+    this.#kept = 0
+  }
+
+  *entries(): Iterable<[string, KnownMark]> {
+    yield* this.#young
+    for (const entry of this.#old) if (!this.#young.has(entry[0])) yield entry
+    for (const [scope, { mark }] of this.#warm) yield [scope, mark]
+  }
+}

@@ -1,0 +1,26 @@
+import { resultWithin, type Clock } from '../../base/clock.ts'
+import type { Token } from '../../base/token.ts'
+import { ignoreStoreError, type Store } from '../store/store.ts'
+import type { Fence } from './fence.ts'
+
+const READ_WITHIN_MS = 500
+
+export type MarkLookup = (scope: string) => Token | undefined | Promise<Token | undefined>
+
+/**
+ * Finds a mark for the report of a token whose seal is wrong. Anybody can send such tokens, so only one
+ * read of the store runs at a time. Yields undefined if the mark is not known in time.
+ */
+export function createMarkLookup(fence: Fence, store: Store, clock: Clock): MarkLookup {
+  let isReading = false
+  return (scope) => {
+    const cached = fence.cachedMark(scope)
+    if (cached !== undefined || isReading) return cached
+    isReading = true
+    const reading = store
+      .read(scope)
+      .then((row) => row?.mark, ignoreStoreError)
+      .finally(() => (isReading = false))
+    return resultWithin(clock, READ_WITHIN_MS, reading, undefined)
+  }
+}

@@ -1,0 +1,71 @@
+import type { Clock } from '../../base/clock.ts'
+import { DenseSet } from '../../base/dense-set.ts'
+import { longestSettleMs } from '../../base/settle.ts'
+import type { Admission } from './admission.ts'
+
+/**
+ * The fenced writes that may still take effect, as a reload has to see them: by their routes. The barrier sees the
+ * same writes by their scopes.
+ */
+export class OpenWrites {
+  readonly #clock: Clock
+  readonly #open = new DenseSet<Admission>()
+  /** By route: until then, writes whose exchange is over may still take effect. */
+  readonly #settledAt = new Map<string, number>()
+  /** The open writes that somebody waits for. */
+  readonly #awaited = new Map<Admission, (() => void)[]>()
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** Call it before the write is decided. */
+  add(write: Admission): void {
+    this.#open.add(write)
+  }
+
+  /** The write may still take effect for `settleMs`. */
+  end(write: Admission, settleMs: number): void {
+    this.#open.delete(write)
+    if (settleMs > 0) {
+      const until = this.#clock.now() + settleMs
+      for (const route of write.routes)
+        this.#settledAt.set(route, Math.max(until, this.#settledAt.get(route) ?? until))
+    }
+    if (this.#awaited.size === 0) return
+    for (const resolve of this.#awaited.get(write) ?? []) resolve()
+    this.#awaited.delete(write)
+  }
+
+  /** After a reload, each write also follows the new settle rule of its routes. */
+  extendSettleRules(): void {
+    for (const write of this.#open.all) write.extendSettle()
+  }
+
+  /** If this process died now: for how long a write could still take effect. */
+  get owedMs(): number {
+    return this.#open.all.reduce(
+      (ms, { settle }) => Math.max(ms, longestSettleMs(settle)),
+      this.settlingMs([...this.#settledAt.keys()]),
+    )
+  }
+
+  /** The writes that are open on any of these routes. */
+  on(routes: readonly string[]): readonly Admission[] {
+    const wanted = new Set(routes)
+    return this.#open.all.filter((write) => write.routes.some((route) => wanted.has(route)))
+  }
+
+  /** Resolves when an open write has ended. It may still settle. */
+  whenEnded(write: Admission): Promise<void> {
+    return new Promise((resolve) => {
+      this.#awaited.set(write, [...(this.#awaited.get(write) ?? []), resolve])
+    })
+  }
+
+  /** The time until the ended writes of these routes have settled. */
+  settlingMs(routes: readonly string[]): number {
+    const now = this.#clock.now()
+    return routes.reduce((ms, route) => Math.max(ms, (this.#settledAt.get(route) ?? now) - now), 0)
+  }
+}

@@ -1,0 +1,124 @@
+/** What waits in each scope while the store raises or reads its mark. `fence.ts` works it off. */
+import type { Clock } from '../../base/clock.ts'
+import type { Token } from '../../base/token.ts'
+import { YoungMap } from '../../base/young-map.ts'
+import type { LeaseTerms, StoreError } from '../store/store.ts'
+import type { Decision } from './decision.ts'
+import type { Write } from './write.ts'
+
+/** Only in `enforce` mode does an admitted write enter the barrier. */
+export type Mode = 'enforce' | 'observe'
+
+export interface PendingWrite {
+  readonly write: Write
+  readonly mode: Mode
+  readonly resolve: (decision: Decision) => void
+  /** Its deadline. */
+  readonly until: number
+  /** It arrived before the current commit was sent. Otherwise that commit's result may be older than the write. */
+  predatesCommit: boolean
+}
+
+/** A request to raise the mark without a write: a lease grant or a manual override. */
+export interface PendingGrant {
+  readonly to: LeaseTerms | Token
+  /** See `Raise.by`. */
+  readonly by: string
+  readonly resolve: (granted: Granted) => void
+  readonly reject: (error: StoreError) => void
+}
+
+export interface Granted {
+  /** The mark after the raise. */
+  readonly token: Token
+  /** The previous mark, if any. */
+  readonly from: Token | undefined
+  /** See `Raised.isImplied`. */
+  readonly isImplied?: true
+}
+
+export interface Pending {
+  /** In arrival order. */
+  readonly writes: PendingWrite[]
+  /** In arrival order. Grants are processed before writes. */
+  readonly grants: PendingGrant[]
+  /** Commit the cached mark again, even if no write is waiting. */
+  needsRefresh: boolean
+}
+
+export class PendingScopes {
+  readonly #clock: Clock
+  readonly #scopes = new YoungMap<string, Pending>()
+  /** One timer serves all writes. It is set to the earliest deadline. */
+  #timer: { readonly at: number; readonly cancel: () => void } | undefined
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  get size(): number {
+    return this.#scopes.size
+  }
+
+  get(scope: string): Pending | undefined {
+    return this.#scopes.get(scope)
+  }
+
+  has(scope: string): boolean {
+    return this.#scopes.has(scope)
+  }
+
+  open(scope: string): Pending {
+    const pending = { writes: [], grants: [], needsRefresh: false }
+    this.#scopes.set(scope, pending)
+    return pending
+  }
+
+  close(scope: string): void {
+    this.#scopes.delete(scope)
+    if (this.#scopes.size > 0) return
+    this.#timer?.cancel()
+    this.#timer = undefined
+  }
+
+  /** Queues a write. After `timeoutMs`, it is refused as `unavailable`. */
+  wait({ writes }: Pending, write: Write, mode: Mode, timeoutMs: number): Promise<Decision> {
+    return new Promise((resolve) => {
+      const until = this.#clock.now() + timeoutMs
+      writes.push({ write, mode, resolve, until, predatesCommit: false })
+      this.#checkBy(until)
+    })
+  }
+
+  #checkBy(at: number): void {
+    if (at >= (this.#timer?.at ?? Infinity)) return
+    this.#timer?.cancel()
+    this.#timer = { at, cancel: this.#clock.after(at - this.#clock.now(), () => this.#timeOut()) }
+  }
+
+  #timeOut(): void {
+    this.#timer = undefined
+    const now = this.#clock.now()
+    let next = Infinity
+    for (const [, { writes }] of this.#scopes) {
+      for (const { resolve } of takeOut(writes, ({ until }) => until <= now)) {
+        resolve({ verdict: 'unavailable' })
+      }
+      for (const { until } of writes) next = Math.min(next, until)
+    }
+    this.#checkBy(next)
+  }
+}
+
+/** Removes and returns the matching writes. The others keep their order. */
+export function takeOut(
+  writes: PendingWrite[],
+  matches: (write: PendingWrite) => boolean,
+): readonly PendingWrite[] {
+  const taken: PendingWrite[] = []
+  for (const write of writes.splice(0)) {
+    if (matches(write)) taken.push(write)
+    else writes.push(write)
+  }
+  return taken
+}

@@ -1,0 +1,44 @@
+/** What a replica is given: its settings, and the components that it calls. */
+import type { Token } from '../../../base/token.ts'
+import type { StoreError } from '../../store/store.ts'
+import type { SessionSettings } from './session.ts'
+
+export interface ReplicaSettings extends SessionSettings {
+  /** How long a write may still take effect after its replica is gone. */
+  readonly settleMs: number
+  /** Whether leases are on, so that the replicas must elect a leader. */
+  readonly leads?: boolean
+  /** A digest of how each route names its scopes, by route label. */
+  readonly names?: Readonly<Record<string, string>>
+}
+
+/** What the fence does for other replicas. */
+export interface PeerHooks {
+  /**
+   * Another replica waits for the writes of `scope` that are older than `mark`. Called after each commit,
+   * until they have ended and the store knows it.
+   */
+  wanted(scope: string, mark: Token): void
+  /** Another replica seems to wait in `scope`. Deleting the presence now, if the scope is idle, saves a commit. */
+  deletePresenceIfIdle?(scope: string): void
+  /** Older writes at other replicas may have ended. For each scope: raise again, or call `stopWaiting`. */
+  notified(scopes: readonly string[]): void
+  /** The session has lapsed: every write must be aborted. */
+  abortAll(): void
+  /** The session was deleted, with all its presences. */
+  evicted(): void
+}
+
+export interface ReplicaEvents {
+  /** A commit with this many changes took this many seconds. */
+  readonly committed: (seconds: number, changes: number) => void
+  readonly failed: (error: StoreError) => void
+  /** This replica may no longer act. */
+  readonly lapsed: () => void
+  /** It may act again. */
+  readonly recovered: () => void
+  /** This replica has evicted a session that was silent for too long. */
+  readonly evicted: (address: string | undefined) => void
+  /** The store has lost marks. No replica may continue until an operator resumes the store. */
+  readonly halted: () => void
+}

@@ -1,0 +1,73 @@
+import type { Clock } from '../../../base/clock.ts'
+import { StoreError } from '../../store/store.ts'
+
+/** A commit that takes longer is reported as a failure of the store. */
+const SLOW_MS = 2_000
+
+/** How the latest commits have fared. */
+export class Health {
+  readonly #clock: Clock
+  /** The messages of the failures since the last response. */
+  readonly #failures = new Set<string>()
+  #lastError = new StoreError('the store has not responded yet')
+  #hasBegun = false
+  /** When the latest commit was sent. Undefined while the commit loop is idle. */
+  #sentAt: number | undefined
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** Whether any commit has succeeded. */
+  get hasBegun(): boolean {
+    return this.#hasBegun
+  }
+
+  /** Whether the last commit has failed, so that it may still apply. */
+  get hasFailed(): boolean {
+    return this.#failures.size > 0
+  }
+
+  /** Why changes are rejected while the session is not valid. */
+  get lastError(): StoreError {
+    return this.#lastError
+  }
+
+  /** The current store error. Undefined if the store is healthy. */
+  get failure(): string | undefined {
+    if (this.hasFailed) return this.#lastError.message
+    if (this.#sentAt === undefined) return undefined
+    const silentMs = this.#clock.now() - this.#sentAt
+    if (silentMs <= SLOW_MS) return undefined
+    return `the store has not responded for ${Math.floor(silentMs / 1000)} s`
+  }
+
+  /** Whether a commit has failed with the same message since the last response. */
+  isRepeated({ message }: StoreError): boolean {
+    return this.#failures.has(message)
+  }
+
+  sent(now: number): void {
+    this.#sentAt = now
+  }
+
+  idle(): void {
+    this.#sentAt = undefined
+  }
+
+  succeeded(): void {
+    if (this.hasFailed) this.#failures.clear()
+    this.#hasBegun = true
+  }
+
+  failed(error: StoreError): void {
+    this.#failures.add(error.message)
+    this.#lastError = error
+  }
+
+  /** The store has responded that the session is gone. No earlier commit can apply any more. */
+  refused(error: StoreError): void {
+    this.#failures.clear()
+    this.#lastError = error
+  }
+}

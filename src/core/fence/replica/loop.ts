@@ -1,0 +1,103 @@
+import type { Clock } from '../../../base/clock.ts'
+import { isMarker } from '../../store/metadata.ts'
+import { UNFINISHED_MIGRATION } from '../../store/migration-marker.ts'
+import { StoreError, type SharedStore, type Store } from '../../store/store.ts'
+import { MARKS_MISSING, type Attempt, type Protocol } from './protocol.ts'
+
+/**
+ * After a commit with several changes, more are likely to come. The next commit waits for this many turns of
+ * the event loop, because a few large commits cost less CPU than many small ones. Idle turns take no time.
+ */
+const BUSY_TURNS = 4
+
+/** Sends the commits that `Protocol` asks for, one at a time, and tells it how each has ended. */
+export class CommitLoop {
+  readonly #store: Store | SharedStore
+  readonly #protocol: Protocol
+  readonly #clock: Clock
+  #state: 'idle' | 'scheduled' | Promise<void> = 'idle'
+  #cancelWake: (() => void) | undefined
+
+  constructor(store: Store | SharedStore, protocol: Protocol, clock: Clock) {
+    this.#store = store
+    this.#protocol = protocol
+    this.#clock = clock
+  }
+
+  /** Starts the loop after pending input is read, so that changes which arrive together share a commit. */
+  schedule(): void {
+    if (this.#state !== 'idle') return
+    this.#state = 'scheduled'
+    this.#clock.afterReading(() => {
+      // `finish` runs the loop itself, and no commit may follow its last one.
+      if (this.#protocol.isStopping) return
+      const running = this.#run()
+      // If nothing was due, the loop is idle again already.
+      if (this.#state === 'scheduled') this.#state = running
+    })
+  }
+
+  /** Commits what is left, ends the session if the stop is `clean`, and closes the store. */
+  async finish(clean: boolean, settlingMs: number): Promise<void> {
+    const protocol = this.#protocol
+    if (this.#state instanceof Promise) await this.#state
+    await this.#run()
+    protocol.changes.rejectAll(new StoreError('the store is closed'))
+    try {
+      if (clean && protocol.session.isOpen) await this.#store.commit(protocol.draftLast(settlingMs))
+    } finally {
+      await this.#store.close()
+    }
+  }
+
+  /** Sends one commit after the other, until nothing is due. */
+  async #run(): Promise<void> {
+    const { election, announcement } = this.#protocol
+    for (;;) {
+      if (election.mustHandOver) await election.handOver(this.#store, announcement.wanted)
+      const next = this.#protocol.next(this.#clock.now())
+      if (next.kind === 'wait') {
+        this.#idleUntil(next.until)
+        return
+      }
+      await this.#send(next)
+      for (let turns = next.batch.changes.length > 1 ? BUSY_TURNS : 1; turns > 0; turns--) {
+        await new Promise<void>((resolve) => this.#clock.afterReading(resolve))
+      }
+    }
+  }
+
+  async #send(attempt: Attempt): Promise<void> {
+    const { session } = this.#protocol
+    try {
+      if (!session.isOpen) await this.#prepareToOpen()
+      const validUntil = session.nextDeadline()
+      const response = await this.#store.commit(attempt.commit)
+      this.#protocol.responded(attempt, response, validUntil)
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error
+      this.#protocol.failed(attempt, error)
+    }
+  }
+
+  async #prepareToOpen(): Promise<void> {
+    const { session } = this.#protocol
+    // Otherwise the store would accept the new session as if nothing had been lost.
+    if (session.state.is === 'halted' && !session.state.isRecorded) {
+      if ('halt' in this.#store) await this.#store.halt(MARKS_MISSING)
+      session.haltRecorded()
+    }
+    // A login at a distant store takes seconds, which must not count against the new session.
+    if (this.#store.connect) await this.#store.connect()
+    if ('inspect' in this.#store && (await this.#store.inspect()).sessions.some(isMarker))
+      throw new StoreError(UNFINISHED_MIGRATION)
+  }
+
+  #idleUntil(until: number): void {
+    this.#state = 'idle'
+    this.#cancelWake?.()
+    this.#cancelWake = undefined
+    if (until === Infinity || this.#protocol.isStopping) return
+    this.#cancelWake = this.#clock.after(until - this.#clock.now(), () => this.schedule())
+  }
+}

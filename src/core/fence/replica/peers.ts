@@ -1,0 +1,223 @@
+import type { Clock } from '../../../base/clock.ts'
+import { isMarker, parseSessionInfo, type SessionInfo } from '../../store/metadata.ts'
+import { STALLED_MS } from '../../store/migration-marker.ts'
+import type { Session } from '../../store/store.ts'
+
+export interface Peer {
+  readonly session: string
+  readonly number: bigint
+  /** When this number was first seen, by this replica or by one that has stopped. */
+  readonly since: number
+  /** Whether this replica has seen its number rise. If not, it may have been dead all along. */
+  readonly hasAdvanced: boolean
+  /** How long it may be silent before this replica evicts it. */
+  readonly silenceMs: number
+  readonly about: SessionInfo
+  /** `about` as the store has it. */
+  readonly text: string
+}
+
+/**
+ * Tracks the other sessions. A session is alive while its commit number keeps rising. Silence is
+ * measured only on this replica's clock, so clocks need not be synchronized.
+ */
+export class Peers {
+  #me: SessionInfo
+  readonly #clock: Clock
+  #all = new Map<string, Peer>()
+  /** Routes whose scopes a predecessor names differently. */
+  #disputed: ReadonlySet<string> = new Set()
+  /**
+   * By route: the sessions that existed when this one announced the route's current digest. Sessions
+   * that announce a different digest later wait for this one.
+   */
+  readonly #predecessors = new Map<string, Set<string>>()
+  /** The next commit response is the first since this session announced its digests. */
+  #justAnnounced = true
+
+  constructor(me: SessionInfo, clock: Clock) {
+    this.#me = me
+    this.#clock = clock
+  }
+
+  /** By session. Later responses do not change this map. */
+  get snapshot(): ReadonlyMap<string, Peer> {
+    return this.#all
+  }
+
+  /**
+   * Records the sessions of a commit response. Returns false if a commit number has decreased.
+   *
+   * @param announced this session's metadata, if that commit has stored it
+   */
+  meet(sessions: readonly Session[], announced?: SessionInfo): boolean {
+    if (announced !== undefined) this.#announce(announced)
+    if (sessions.length === 0 && this.#all.size === 0 && !this.#justAnnounced) return true
+    const now = this.#clock.now()
+    const met = new Map<string, Peer>()
+    // The metadata grows with the routes, so it is parsed and compared only after a change.
+    let hasChanged = this.#justAnnounced || sessions.length !== this.#all.size
+    for (const { session, number, about } of sessions) {
+      const known = this.#all.get(session)
+      if (known !== undefined && known.number > number) return false
+      if (known?.number === number) {
+        met.set(session, known)
+        continue
+      }
+      const isSame = known?.text === about
+      hasChanged ||= !isSame
+      const info = isSame ? known.about : parseSessionInfo(about, this.#me)
+      const peer = {
+        session,
+        number,
+        since: now - (info.waitedMs ?? 0),
+        hasAdvanced: known !== undefined,
+        silenceMs: this.#silenceOf(info),
+        about: info,
+        text: about,
+      }
+      if (known !== undefined && !isSame) this.#compare(known, peer)
+      met.set(session, peer)
+    }
+    this.#all = met
+    // Only the first response after an announcement shows which sessions came before it.
+    if (this.#justAnnounced) {
+      this.#justAnnounced = false
+      for (const route of Object.keys(this.#me.names)) {
+        if (!this.#predecessors.has(route)) this.#predecessors.set(route, new Set(met.keys()))
+      }
+    }
+    if (!hasChanged) return true
+    this.#compareNames()
+    for (const peer of met.values()) this.#inherit(peer)
+    return true
+  }
+
+  /** Continues the counts of a replica that has stopped, for the sessions that have not committed since. */
+  #inherit({ about, since: stoppedAt }: Peer): void {
+    for (const [session, number, silentMs] of about.observed ?? []) {
+      const peer = this.#all.get(session)
+      if (peer === undefined || String(peer.number) !== number) continue
+      this.#all.set(session, { ...peer, since: Math.min(peer.since, stoppedAt - silentMs) })
+    }
+  }
+
+  /** The sessions that have been silent for at least `ms`, each with that time. */
+  silentFor(ms: number): readonly (readonly [Peer, silentMs: number])[] {
+    const now = this.#clock.now()
+    return [...this.#all.values()]
+      .map((peer) => [peer, Math.floor(now - peer.since)] as const)
+      .filter(([, silentMs]) => silentMs >= ms)
+  }
+
+  #announce(about: SessionInfo): void {
+    for (const [route, name] of Object.entries(this.#me.names)) {
+      if (about.names[route] !== name) this.#predecessors.delete(route)
+    }
+    this.#me = about
+    this.#justAnnounced = true
+  }
+
+  /** A session that announces a new digest for a route has ended its writes under the old one. */
+  #compare(before: Peer, now: Peer): void {
+    for (const [route, predecessors] of this.#predecessors) {
+      if (before.about.names[route] !== now.about.names[route]) predecessors.delete(now.session)
+    }
+  }
+
+  /** This session has ended. All sessions that the next one finds are its predecessors. */
+  forget(): void {
+    this.#predecessors.clear()
+    this.#justAnnounced = true
+    this.#disputed = new Set()
+  }
+
+  /** The store was rolled back, so all earlier observations are invalid. */
+  forgetAll(): void {
+    this.#all = new Map()
+    this.forget()
+  }
+
+  /** The addresses of the other replicas. Undefined for those that advertise none. */
+  get addresses(): readonly (string | undefined)[] {
+    return this.#notStopped.map(({ about }) => about.address)
+  }
+
+  /** Whether every other session has stopped cleanly, or was followed by one that did. */
+  get haveAllStopped(): boolean {
+    return this.#notStopped.every(({ about }) => about.waitedMs !== undefined)
+  }
+
+  get #notStopped(): readonly Peer[] {
+    return [...this.#all.values()].filter(({ about }) => about.stopped !== true)
+  }
+
+  find(session: string | undefined): Peer | undefined {
+    return session === undefined ? undefined : this.#all.get(session)
+  }
+
+  /** The sessions that have been silent long enough to be evicted. */
+  silentAt(now: number): readonly Peer[] {
+    if (this.#all.size === 0) return []
+    return [...this.#all.values()].filter((peer) => evictionOf(peer) <= now)
+  }
+
+  /** Whether a `store migrate` has stopped before its end. */
+  get hasStalledMigration(): boolean {
+    if (this.#all.size === 0) return false
+    const before = this.#clock.now() - STALLED_MS
+    return [...this.#all.values()].some(
+      ({ since, text }) => since <= before && isMarker({ about: text }),
+    )
+  }
+
+  /** When the next session may be evicted, if it stays silent. */
+  get nextEviction(): number {
+    return Math.min(Infinity, ...[...this.#all.values()].map(evictionOf))
+  }
+
+  /** The time until all sessions that have already been silent for `silentMs` can be evicted. */
+  settlingMs(silentMs: number, counts: (peer: Peer) => boolean = () => true): number {
+    const now = this.#clock.now()
+    const silent = this.silentFor(silentMs).filter(([peer]) => counts(peer))
+    return Math.max(0, ...silent.map(([peer]) => evictionOf(peer) - now))
+  }
+
+  /**
+   * Whether an older session names the scopes of a route differently. This happens during a rolling
+   * update, until the last replica with the old configuration has stopped.
+   */
+  disputes(route: string): boolean {
+    return this.#disputed.has(route)
+  }
+
+  /** The names of those older sessions. */
+  get disputedNames(): readonly SessionInfo['names'][] {
+    const sessions = [...this.#disputed].flatMap((route) => [
+      ...(this.#predecessors.get(route) ?? []),
+    ])
+    return [...new Set(sessions)]
+      .flatMap((id) => this.#all.get(id) ?? [])
+      .map(({ about }) => about.names)
+  }
+
+  #compareNames(): void {
+    const isDisputed = ([route, predecessors]: [string, ReadonlySet<string>]) =>
+      [...predecessors].some((session) => {
+        const predecessor = this.#all.get(session)
+        return predecessor !== undefined && predecessor.about.names[route] !== this.#me.names[route]
+      })
+    const disputed = [...this.#predecessors].filter(isDisputed).map(([route]) => route)
+    this.#disputed = new Set(disputed)
+  }
+
+  /** For a crashed earlier run on the same file, the longer of its settle time and ours applies. */
+  #silenceOf({ silenceMs, stopped }: SessionInfo): number {
+    const isReplaced = this.#me.sessionTtlMs === 0 && stopped !== true
+    return isReplaced ? Math.max(silenceMs, this.#me.silenceMs) : silenceMs
+  }
+}
+
+function evictionOf({ since, silenceMs }: Peer): number {
+  return since + silenceMs
+}

@@ -1,0 +1,291 @@
+import type { Clock } from '../../../base/clock.ts'
+import { formatSessionInfo, type SessionInfo } from '../../store/metadata.ts'
+import { UNFINISHED_MIGRATION } from '../../store/migration-marker.ts'
+import {
+  StoreError,
+  type Commit,
+  type Committed,
+  type Notice,
+  type Refused,
+} from '../../store/store.ts'
+import { Announcement } from './announcement.ts'
+import { NO_CHANGES, toCommit, type Batch, type Changes } from './batch.ts'
+import type { PeerHooks, ReplicaEvents, ReplicaSettings } from './dependencies.ts'
+import { Election } from './election.ts'
+import { Health } from './health.ts'
+import { lastCommit } from './last-commit.ts'
+import { nextAction, type Action, type Due } from './next-action.ts'
+import { Peers, type Peer } from './peers.ts'
+import { nextRenewal, RENEWALS_PER_TTL, type RenewalEvent } from './renewal.ts'
+import { Session } from './session.ts'
+import { Waits } from './waits.ts'
+
+/** A commit to send, with what the replica knew when it was drafted. The response is judged against that. */
+export interface Attempt {
+  readonly kind: 'send'
+  readonly commit: Commit
+  readonly batch: Batch
+  /** The silent sessions that it evicts. */
+  readonly evicts: readonly Peer[]
+  /** The session's metadata, if the store does not have it yet. */
+  readonly announces: SessionInfo | undefined
+  readonly knownPeers: ReadonlyMap<string, Peer>
+  readonly sentAt: number
+}
+
+/**
+ * What a replica commits, and what each result means. No method here calls the store or waits: `loop.ts` takes a
+ * commit from `next`, sends it, and calls `responded` or `failed`. A commit ends in one of three ways:
+ *
+ * - committed: the session is renewed, and the callers get their results.
+ * - failed: it may still apply. The next commit only renews, which invalidates it. Then the changes are sent again.
+ * - refused: the session is gone. All writes are aborted, and the next commit opens a new session.
+ *
+ * The hooks are called in place, and not returned as effects, because they call back and read whether the session
+ * is valid. docs/contributing/replica-protocol.md has the safety argument.
+ */
+export class Protocol {
+  readonly session: Session
+  readonly election: Election
+  readonly peers: Peers
+  readonly announcement: Announcement
+  readonly changes: Changes
+  readonly waits: Waits
+  readonly health: Health
+  /** They are handled between commits, because one may arrive before the response that it outdates. */
+  readonly notices: (Notice | undefined)[] = []
+  readonly onOpened: (() => void)[] = []
+  /** Undefined until the replica starts. */
+  hooks: PeerHooks | undefined
+  isStopping = false
+  readonly #settings: ReplicaSettings
+  readonly #clock: Clock
+  readonly #events: ReplicaEvents
+  #renewAt: Due = 'now'
+
+  constructor(changes: Changes, settings: ReplicaSettings, clock: Clock, events: ReplicaEvents) {
+    this.changes = changes
+    this.#settings = settings
+    this.#clock = clock
+    this.#events = events
+    // The file lock proves that the last user of an unshared store is dead.
+    const sessionTtlMs = this.isShared ? settings.sessionTtlMs : 0
+    const { settleMs, names = {} } = settings
+    const info = { sessionTtlMs, silenceMs: sessionTtlMs + settleMs, names, knowsIssueFloor: true }
+    this.announcement = new Announcement(info)
+    this.peers = new Peers(info, clock)
+    this.session = new Session(settings, clock, {
+      lapsed: () => this.#lapsed(),
+      recovered: () => {
+        if (!this.isStopping) events.recovered()
+      },
+    })
+    this.election = new Election(this.session, this.peers)
+    this.waits = new Waits(this.peers)
+    this.health = new Health(clock)
+  }
+
+  get isShared(): boolean {
+    return this.#settings.sessionTtlMs !== Infinity
+  }
+
+  /** A session that is silent for this long is probably dead. */
+  get suspectMs(): number {
+    return this.isShared ? 2 * (this.#settings.sessionTtlMs / RENEWALS_PER_TTL) : 0
+  }
+
+  /** Returns whether the event has moved the next renewal. */
+  planRenewal(event: RenewalEvent): boolean {
+    const { sessionTtlMs } = this.#settings
+    const before = { renewAt: this.#renewAt, hasFailed: this.health.hasFailed, sessionTtlMs }
+    this.#renewAt = nextRenewal(before, event, this.#clock.now())
+    return this.#renewAt !== before.renewAt
+  }
+
+  // What to commit
+
+  /** The commit to send now, or how long nothing is due. */
+  next(now: number): Attempt | Extract<Action, { kind: 'wait' }> {
+    // The session's timer stands still while the machine is suspended.
+    this.session.expireIfDue()
+    const wasNotified = this.notices.length > 0 && this.#handleNotices()
+    const { isPending, wanted } = this.announcement
+    const state = {
+      isOpen: this.session.isOpen,
+      hasFailed: this.health.hasFailed,
+      hasChanges: isPending || !this.changes.isEmpty,
+      wasNotified,
+      renewAt: this.#renewAt,
+      peers: this.peers,
+    }
+    const action = nextAction(state, now)
+    if (action.kind === 'wait') {
+      this.health.idle()
+      return action
+    }
+    this.health.sent(now)
+    const batch = action.kind === 'commit' ? this.changes.take() : NO_CHANGES
+    const evicts = action.kind === 'commit' ? action.evicts : []
+    return {
+      kind: 'send',
+      commit: this.#draft(batch, evicts),
+      batch,
+      evicts,
+      announces: isPending ? wanted : undefined,
+      knownPeers: this.peers.snapshot,
+      sentAt: now,
+    }
+  }
+
+  /** The commit of a clean stop. */
+  draftLast(settlingMs: number): Commit {
+    const { stored, wanted } = this.announcement
+    return lastCommit(this.#draft(NO_CHANGES, []), {
+      isShared: this.isShared,
+      info: stored ?? wanted,
+      settlingMs,
+      silent: this.peers.silentFor(this.suspectMs),
+    })
+  }
+
+  /** Returns whether a commit is needed to learn more. */
+  #handleNotices(): boolean {
+    let needsCommit = false
+    const released = new Set<string>()
+    for (const notice of this.notices.splice(0)) {
+      if (notice === undefined) {
+        this.waits.checkSoon()
+        needsCommit = true
+      } else if (notice.kind === 'released') {
+        if (this.waits.has(notice.scope)) released.add(notice.scope)
+      } else if (notice.session === this.session.id) {
+        this.hooks?.deletePresenceIfIdle?.(notice.scope)
+        needsCommit = true
+      }
+    }
+    if (released.size > 0) this.hooks?.notified([...released])
+    return needsCommit
+  }
+
+  #draft(batch: Batch, evicts: readonly Peer[]): Commit {
+    const { id, isOpen, acknowledged } = this.session
+    const { wanted, isPending } = this.announcement
+    const { presenceDeletes, raises, leaseDeletes, leasePuts, returns } = toCommit(batch)
+    // Bids and announcements go with other changes, or a busy replica would never send them.
+    const isRunning = isOpen && !this.isStopping
+    return {
+      session: id,
+      number: this.session.nextNumber(),
+      acknowledged,
+      opens: isOpen ? undefined : formatSessionInfo(wanted),
+      metadata: isRunning && isPending ? formatSessionInfo(wanted) : undefined,
+      evicts: evicts.map(({ session, number }) => ({ session, number })),
+      leads: this.#bid(),
+      presenceDeletes,
+      returns,
+      raises,
+      leasePuts,
+      leaseDeletes,
+    }
+  }
+
+  #bid(): Commit['leads'] {
+    const mayLead = this.#settings.leads === true && !this.isStopping
+    return mayLead ? this.election.bid(this.#clock.now()) : undefined
+  }
+
+  // How a commit has ended
+
+  /** `validUntil` is the session's next deadline, from before the commit was sent. */
+  responded(attempt: Attempt, response: Committed | Refused, validUntil: number): void {
+    if (response.refused !== undefined) {
+      this.#refused(attempt, response.refused)
+      return
+    }
+    this.waits.record(attempt.commit.raises, response, attempt.knownPeers)
+    const hasLostCommits = !this.peers.meet(response.sessions, attempt.announces)
+    if (hasLostCommits) {
+      this.#refused(attempt, 'lost')
+      return
+    }
+    for (const { session, about } of attempt.evicts) {
+      const isGone = !response.sessions.some((other) => other.session === session)
+      if (isGone && about.stopped !== true) this.#events.evicted(about.address)
+    }
+    if (this.peers.hasStalledMigration) this.failed(attempt, new StoreError(UNFINISHED_MIGRATION))
+    else this.#committed(attempt, response, validUntil)
+  }
+
+  /** The three steps must keep their order, because writes and grants continue as soon as the session is valid. */
+  #committed(attempt: Attempt, response: Committed, validUntil: number): void {
+    const { commit, batch, announces, sentAt } = attempt
+
+    // 1. Pass on what the response says. After a lapse, there may be another leader and newer owners.
+    this.election.follow(response.leader)
+    this.health.succeeded()
+    for (const { scope, mark } of response.wanted) this.hooks?.wanted(scope, mark)
+    if (!this.session.isOpen) for (const listener of this.onOpened) listener()
+
+    // 2. Renew the session. Only a valid one may bid.
+    this.session.renew(commit.number, validUntil)
+    const isVacant = this.isShared && response.leader === undefined && commit.leads === undefined
+    this.planRenewal({ kind: 'committed', sentAt, mustBid: isVacant && this.#bid() !== undefined })
+
+    // 3. Answer those who wait.
+    const length = batch.changes.length + batch.returns.length
+    if (length > 0) this.#events.committed((this.#clock.now() - sentAt) / 1000, length)
+    this.changes.succeeded(batch, response.raised)
+    if (announces !== undefined) this.announcement.confirm(announces)
+    const mayHaveCleared = this.waits.checkIfDue(sentAt, this.#renewAt)
+    if (mayHaveCleared !== undefined) this.hooks?.notified(mayHaveCleared)
+  }
+
+  /** The outcome of the commit is unknown. */
+  failed({ batch }: Attempt, error: StoreError): void {
+    const { changes, health, session } = this
+    if (changes.isAwaited || !health.isRepeated(error)) this.#events.failed(error)
+    health.failed(error)
+    changes.requeueReturns(batch)
+    changes.requeuePresenceDeletes(batch)
+    if (!session.isOpen) session.abandonId()
+    const wasAwaited = batch.changes.length > 0
+    this.planRenewal({ kind: 'failed', wasAwaited })
+    // After a lapse, a repeated lease request could supersede a lease that another leader has issued.
+    if (wasAwaited) changes.failed(batch, error, session.isValid)
+    else if (!this.isShared || !session.isValid) changes.rejectAll(error)
+  }
+
+  /** The session and its presences are gone: it was evicted, or the store has lost data. */
+  #refused({ batch }: Attempt, why: Refused['refused']): void {
+    const isEvicted = why === 'evicted'
+    const wasHalted = this.session.state.is === 'halted'
+    const error = new StoreError(isEvicted ? WAS_EVICTED : MARKS_MISSING)
+    this.health.refused(error)
+    this.changes.requeueReturns(batch)
+    for (const { reject } of batch.changes) reject(error)
+    this.session.end(isEvicted ? { is: 'evicted' } : { is: 'halted', isRecorded: why === 'halted' })
+    this.hooks?.evicted()
+    this.announcement.confirm(undefined)
+    this.planRenewal({ kind: 'refused', why })
+    if (isEvicted) this.peers.forget()
+    else {
+      this.peers.forgetAll()
+      if (!wasHalted) this.#events.halted()
+    }
+  }
+
+  /** The session has expired or ended. */
+  #lapsed(): void {
+    if (this.isStopping) return
+    this.#events.lapsed()
+    this.hooks?.abortAll()
+    this.election.lapse(this.#clock.now())
+    this.changes.rejectAll(this.health.lastError)
+  }
+}
+
+const WAS_EVICTED =
+  'this replica was unresponsive, so the others evicted it; it is opening a new session'
+
+export const MARKS_MISSING =
+  'the store has lost marks, so stale writes could pass; make sure that it has its latest data, start a new generation at every token source, and allow it in token.max, then run: fencing-proxy store resume --generation N'

@@ -1,0 +1,212 @@
+import type { Clock } from '../../../base/clock.ts'
+import type { Token } from '../../../base/token.ts'
+import type { SessionInfo } from '../../store/metadata.ts'
+import type { LeaseRow, Raise, Raised, SharedStore, Store } from '../../store/store.ts'
+import { Changes, type Change, type SimpleChange } from './batch.ts'
+import type { PeerHooks, ReplicaEvents, ReplicaSettings } from './dependencies.ts'
+import type { Leader } from './election.ts'
+import { CommitLoop } from './loop.ts'
+import { Protocol } from './protocol.ts'
+import { ReplicaStatus } from './status.ts'
+
+export type { PeerHooks, ReplicaEvents, ReplicaSettings }
+
+/**
+ * The store, as the fence and the leases use it. Their changes are queued here, and sent one commit at a time. Each
+ * commit also renews the session, evicts silent replicas and takes part in the leader election. `protocol.ts`
+ * decides what to commit and what a response means, and `loop.ts` does the I/O.
+ *
+ * With a store that is not shared, the session never expires, and the only peers are earlier runs.
+ */
+export class Replica {
+  readonly status: ReplicaStatus
+  readonly #store: Store | SharedStore
+  readonly #protocol: Protocol
+  readonly #loop: CommitLoop
+
+  constructor(
+    store: Store | SharedStore,
+    settings: ReplicaSettings,
+    clock: Clock,
+    events: ReplicaEvents,
+  ) {
+    this.#store = store
+    this.#protocol = new Protocol(new Changes(store.maxRaises), settings, clock, events)
+    this.#loop = new CommitLoop(store, this.#protocol, clock)
+    this.status = new ReplicaStatus(this.#protocol)
+    store.listen((notice) => {
+      this.#protocol.notices.push(notice)
+      this.#loop.schedule()
+    })
+  }
+
+  /**
+   * Opens the session. `address` is where other replicas reach this one's data port. Resolves after the first
+   * successful commit. Never rejects.
+   */
+  start(hooks: PeerHooks, leader?: Leader, address?: string): Promise<void> {
+    this.#protocol.hooks = hooks
+    this.#protocol.election.listen(leader)
+    this.#loop.schedule()
+    return this.#protocol.announcement.update({ address })
+  }
+
+  /** Gives up the leadership for good. Writes in flight continue. */
+  resign(): void {
+    if (!this.#protocol.isShared) return
+    this.#protocol.election.resign()
+    this.#loop.schedule()
+  }
+
+  /**
+   * Commits what is left, ends the session and closes the store. `clean`: nothing is in flight. If writes
+   * still settle for `settlingMs`, the session stays in the store with their presences, and is evicted after
+   * that time. Rejects with a `StoreError` if the stop could not be recorded.
+   */
+  stop(clean: boolean, settlingMs = 0): Promise<void> {
+    const { hooks, isShared, changes } = this.#protocol
+    this.#protocol.isStopping = true
+    // It was never started, so there is no session to end.
+    if (hooks === undefined) return this.#store.close()
+    if (clean && settlingMs === 0 && isShared) changes.dropPresenceDeletes()
+    return this.#loop.finish(clean, settlingMs)
+  }
+
+  /** Like `stop`, after a failed start. The next start then reports an earlier crash, as this one could not. */
+  abandon(): Promise<void> {
+    this.#protocol.peers.forgetAll()
+    return this.stop(true)
+  }
+
+  /**
+   * Updates the session metadata. Resolves when it is stored and `disputes` reflects it. Retries until
+   * then, and never rejects.
+   */
+  announce({
+    settleMs,
+    names,
+  }: Partial<Pick<ReplicaSettings, 'settleMs' | 'names'>>): Promise<void> {
+    const { wanted } = this.#protocol.announcement
+    const silenceMs = settleMs === undefined ? wanted.silenceMs : wanted.sessionTtlMs + settleMs
+    this.#loop.schedule()
+    return this.#protocol.announcement.update({ silenceMs, names: names ?? wanted.names })
+  }
+
+  /** Calls `listener` whenever a session opens. The store may have been replaced since the last one. */
+  onSessionOpened(listener: () => void): void {
+    this.#protocol.onOpened.push(listener)
+  }
+
+  // What writes and leases depend on
+
+  /** Whether this replica may act. Check it before a write is admitted, and before each chunk is sent. */
+  get isValid(): boolean {
+    return this.#protocol.session.isValid
+  }
+
+  /** Whether this replica is the leader, and its session is valid. */
+  get isLeading(): boolean {
+    return this.#protocol.election.isLeader && this.isValid
+  }
+
+  /** See `Election.renewalsEndedAt`. */
+  get renewalsEndedAt(): number {
+    return this.#protocol.election.renewalsEndedAt
+  }
+
+  /** Commits soon, to learn who leads and to bid if nobody does. */
+  lookForLeader(): void {
+    if (this.#protocol.planRenewal({ kind: 'leaderNeeded' })) this.#loop.schedule()
+  }
+
+  /** Whether older replicas name the scopes of this route differently. Its writes are refused then. */
+  disputes(route: string): boolean {
+    return this.#protocol.peers.disputes(route)
+  }
+
+  /** The digests of those older replicas. */
+  get disputedNames(): readonly SessionInfo['names'][] {
+    return this.#protocol.peers.disputedNames
+  }
+
+  /** How many changes one commit can hold. */
+  get maxRaises(): number {
+    return this.#store.maxRaises
+  }
+
+  /** The current store error. Undefined if the store is healthy. */
+  get failure(): string | undefined {
+    return this.#protocol.health.failure
+  }
+
+  // Changes. Each resolves when it is on disk, or rejects with a `StoreError`.
+
+  /** At most one raise may be pending for a scope. After a rejection, the mark may still have risen. */
+  raise(raise: Raise): Promise<Raised> {
+    return new Promise((resolve, reject) => this.#add({ kind: 'raise', raise, resolve, reject }))
+  }
+
+  /** No write waits for other replicas in this scope any more. */
+  stopWaiting(scope: string): void {
+    this.#protocol.waits.delete(scope)
+  }
+
+  /**
+   * Deletes the presence in a scope, ahead of others if it `isWanted`. If that fails twice, other replicas ask
+   * when they need the scope.
+   */
+  deletePresence(scope: string, isWanted = false): void {
+    this.#protocol.changes.deletePresence(scope, isWanted)
+    this.#loop.schedule()
+  }
+
+  /**
+   * Returns a token that `by` has spent. Resolves when that is stored, or when the store has failed. It is sent again
+   * until it is stored: the client was told to retry, and may do so at another replica. Never rejects.
+   */
+  giveBack(scope: string, by: string): Promise<void> {
+    return new Promise((done) => {
+      this.#protocol.changes.giveBack({ scope, by, done })
+      if (this.#protocol.isStopping || !this.isValid) done()
+      this.#scheduleChange()
+    })
+  }
+
+  /** Deletes the lease of `token`. */
+  deleteLease(scope: string, token: Token): Promise<void> {
+    return this.#change({ kind: 'deleteLease', scope, token })
+  }
+
+  /** Records a lease as it is now. */
+  putLease(lease: LeaseRow): Promise<void> {
+    return this.#change({ kind: 'putLease', lease })
+  }
+
+  /** Reads a page of the stored leases. */
+  leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
+    return this.#store.leases(after, limit)
+  }
+
+  /** Those of up to 1,000 scopes that may have a lease. Rejects with a `StoreError`. */
+  async leased(scopes: readonly string[]): Promise<readonly string[]> {
+    return (await this.#store.leased?.(scopes)) ?? scopes
+  }
+
+  #change(what: SimpleChange): Promise<void> {
+    return new Promise((resolve, reject) => this.#add({ ...what, resolve, reject }))
+  }
+
+  #add(change: Change): void {
+    if (this.#protocol.isStopping || !this.isValid) {
+      change.reject(this.#protocol.health.lastError)
+      return
+    }
+    this.#protocol.changes.add(change)
+    this.#scheduleChange()
+  }
+
+  #scheduleChange(): void {
+    if (this.#protocol.health.hasFailed) this.#protocol.planRenewal({ kind: 'queuedAfterFailure' })
+    this.#loop.schedule()
+  }
+}

@@ -1,0 +1,248 @@
+import {
+  createHmac,
+  createSecretKey,
+  randomBytes,
+  timingSafeEqual,
+  type KeyObject,
+} from 'node:crypto'
+import { resultWithin, type Clock } from '../../base/clock.ts'
+import { LEGACY_HINTS } from '../../base/legacy.ts'
+import { ignoreStoreError, KEY_BYTES, type Store } from '../store/store.ts'
+import { formatToken, parseToken, type Token } from '../../base/token.ts'
+import { UnsealedLeases } from './legacy/unsealed.ts'
+
+/**
+ * Sealed tokens. The lease service issues tokens such as `43~mB0x…`: the number, `~`, and a seal. The
+ * seal is an HMAC of the number and the scope, under this fence's key. So numbers can be public: a
+ * worker that sends its successor's number lacks the seal, and is refused.
+ */
+
+/** A token as a client sent it. */
+export interface PresentedToken {
+  readonly token: Token
+  /** Undefined if the client sent the bare number. */
+  readonly seal: string | undefined
+}
+
+/** Reads a token that may have a seal. Returns undefined if `text` does not begin with a token. */
+export function parsePresented(text: string): PresentedToken | undefined {
+  const end = text.indexOf('~')
+  const token = parseToken(end === -1 ? text : text.slice(0, end))
+  if (token === undefined) return undefined
+  return { token, seal: end === -1 ? undefined : text.slice(end + 1) }
+}
+
+/** Why a token is not accepted. The verdicts are those of the fence. */
+export type TokenRejection =
+  | {
+      readonly verdict: 'unissued'
+      readonly highest: Token | undefined
+      /** What the client can do. */
+      readonly detail: string
+      readonly hint?: string
+    }
+  /** The token cannot be verified, because the store is unavailable. */
+  | { readonly verdict: 'unavailable' }
+
+const BARE: TokenRejection = {
+  verdict: 'unissued',
+  highest: undefined,
+  detail:
+    'The token is only a number. Nothing was forwarded. Send the complete token of your lease, with the "~" and what follows it.',
+  hint: LEGACY_HINTS['bare-tokens'],
+}
+
+const FOREIGN: TokenRejection = {
+  verdict: 'unissued',
+  highest: undefined,
+  detail:
+    'The token belongs to another scope, or was never issued. Nothing was forwarded. Acquire a lease for exactly this scope, and send its complete token.',
+}
+
+const UNAVAILABLE: TokenRejection = { verdict: 'unavailable' }
+
+/** How many scopes have their seal in memory. */
+const CACHED_SEALS = 50_000
+
+/** Domain separation: a signature for one purpose is invalid for any other. */
+type Purpose = 'token' | ReplicaPurpose
+
+/**
+ * `relay` and `credentials` sign a relayed lease request; `question` and `answer` sign a peer request and
+ * its response. These strings are HMAC inputs, so all versions must agree on them.
+ */
+type ReplicaPurpose = 'relay' | 'credentials' | 'question' | 'answer'
+
+/** Creates and verifies seals, with the key that all replicas share. */
+export class Seals {
+  readonly #store: Store
+  readonly #clock: Clock
+  readonly #responseTimeoutMs: number
+  /** A `KeyObject` shows nothing of the key when it is printed. */
+  #key: KeyObject | undefined
+  #fetching: Promise<KeyObject> | undefined
+  readonly #unsealed: UnsealedLeases
+  #recent = new RecentSeals(CACHED_SEALS)
+
+  /** `responseTimeoutMs` limits how long a write waits for the store. */
+  constructor(store: Store, clock: Clock, responseTimeoutMs: number) {
+    this.#store = store
+    this.#clock = clock
+    this.#responseTimeoutMs = responseTimeoutMs
+    this.#unsealed = new UnsealedLeases(store, clock, responseTimeoutMs)
+  }
+
+  /**
+   * Reads the key again when it is next needed. Call it whenever a session opens: the store may have been
+   * emptied or restored since the last one, and then it has another key, or none.
+   */
+  forgetKey(): void {
+    this.#key = undefined
+    this.#fetching = undefined
+    this.#recent = new RecentSeals(CACHED_SEALS)
+  }
+
+  /** Resolves to a function that writes a token with its seal. Rejects with a `StoreError`. */
+  async sealer(): Promise<(scope: string, token: Token) => string> {
+    const key = await this.#fetchKey()
+    return (scope, token) => {
+      // An imported lease keeps the seal that it was granted with.
+      const imported = this.#store.importedKey?.(scope, token)
+      const seal = sealOf(imported === undefined ? key : createSecretKey(imported), scope, token)
+      return `${formatToken(token)}~${seal}`
+    }
+  }
+
+  /**
+   * Verifies the token of a write. Returns undefined if it was issued for `scope`. Returns a promise
+   * only if it needs the store. Never rejects.
+   */
+  verifyToken(
+    scope: string,
+    { token, seal }: PresentedToken,
+  ): TokenRejection | undefined | Promise<TokenRejection | undefined> {
+    if (seal === undefined) return this.#withTimeout(this.#verifyBare(scope, token))
+    const recent = this.#recent.get(scope)
+    if (recent?.token === token) {
+      return isSame(seal, recent.seal) ? undefined : this.#compareImported(scope, token, seal)
+    }
+    if (this.#key !== undefined) return this.#compare(this.#key, scope, token, seal)
+    return this.#withTimeout(this.#fetchKey().then((key) => this.#compare(key, scope, token, seal)))
+  }
+
+  /** Signs `values`, to prove that they come from a replica. Rejects with a `StoreError`. */
+  async prove(values: readonly string[], purpose: ReplicaPurpose = 'relay'): Promise<string> {
+    return hmac(await this.#fetchKey(), purpose, values)
+  }
+
+  /** Whether `proof` is a replica's signature of `values`. Rejects with a `StoreError`. */
+  async isProven(
+    proof: string,
+    values: readonly string[],
+    purpose: ReplicaPurpose = 'relay',
+  ): Promise<boolean> {
+    return isSame(proof, await this.prove(values, purpose))
+  }
+
+  #compare(key: KeyObject, scope: string, token: Token, given: string): TokenRejection | undefined {
+    const seal = sealOf(key, scope, token)
+    if (!isSame(given, seal)) return this.#compareImported(scope, token, given)
+    // Only valid seals are cached, so forged tokens cannot displace an owner's entry.
+    this.#recent.add(scope, { token, seal })
+    return undefined
+  }
+
+  #compareImported(scope: string, token: Token, given: string): TokenRejection | undefined {
+    const key = this.#store.importedKey?.(scope, token)
+    if (key === undefined) return FOREIGN
+    return isSame(given, sealOf(createSecretKey(key), scope, token)) ? undefined : FOREIGN
+  }
+
+  /** A lease granted by a version without seals stays valid, and its holder knows only the number. */
+  async #verifyBare(scope: string, token: Token): Promise<TokenRejection | undefined> {
+    return (await this.#unsealed.tokenOf(scope)) === token ? undefined : BARE
+  }
+
+  /** The key, from the store if it is not known yet. */
+  #fetchKey(): Promise<KeyObject> {
+    if (this.#fetching !== undefined) return this.#fetching
+    const fetching: Promise<KeyObject> = this.#store
+      .sealingKey(randomBytes(KEY_BYTES))
+      .then((bytes) => {
+        // The key was forgotten meanwhile, so this may be the old one.
+        if (this.#fetching !== fetching) return this.#fetchKey()
+        return (this.#key = createSecretKey(bytes))
+      })
+    fetching.catch(() => {
+      if (this.#fetching === fetching) this.#fetching = undefined
+    })
+    return (this.#fetching = fetching)
+  }
+
+  #withTimeout(
+    verifying: Promise<TokenRejection | undefined>,
+  ): Promise<TokenRejection | undefined> {
+    const verified = verifying.catch((error: unknown) => {
+      ignoreStoreError(error)
+      return UNAVAILABLE
+    })
+    return resultWithin(this.#clock, this.#responseTimeoutMs, verified, UNAVAILABLE)
+  }
+}
+
+interface Sealed {
+  readonly token: Token
+  readonly seal: string
+}
+
+/**
+ * An approximate LRU cache of seals, by scope. When the young map is full, it becomes the old one. A
+ * seal that is not read before the next rotation is dropped.
+ */
+class RecentSeals {
+  readonly #half: number
+  #young = new Map<string, Sealed>()
+  #old = new Map<string, Sealed>()
+
+  constructor(limit: number) {
+    this.#half = limit / 2
+  }
+
+  get(scope: string): Sealed | undefined {
+    const young = this.#young.get(scope)
+    if (young !== undefined) return young
+    const old = this.#old.get(scope)
+    if (old !== undefined) this.#set(scope, old)
+    return old
+  }
+
+  /** Keeps only the newest token of a scope: older owners may still send theirs, and are refused. */
+  add(scope: string, sealed: Sealed): void {
+    const known = this.get(scope)
+    if (known === undefined || known.token < sealed.token) this.#set(scope, sealed)
+  }
+
+  #set(scope: string, sealed: Sealed): void {
+    if (this.#young.size >= this.#half && !this.#young.has(scope)) {
+      this.#old = this.#young
+      this.#young = new Map()
+    }
+    this.#young.set(scope, sealed)
+  }
+}
+
+function sealOf(key: KeyObject, scope: string, token: Token): string {
+  return hmac(key, 'token', [formatToken(token), scope])
+}
+
+/** Returns 22 characters of base64url. JSON keeps the boundaries between the values unambiguous. */
+function hmac(key: KeyObject, purpose: Purpose, values: readonly string[]): string {
+  const text = JSON.stringify([purpose, ...values])
+  return createHmac('sha256', key).update(text).digest().toString('base64url', 0, 16)
+}
+
+/** Compares in constant time. */
+function isSame(given: string, right: string): boolean {
+  const [a, b] = [Buffer.from(given), Buffer.from(right)]
+  return a.length === b.length && timingSafeEqual(a, b)
+}

@@ -1,0 +1,104 @@
+/**
+ * Brings a lease request to the leader, also while the leadership changes.
+ *
+ * A request is sent again only if that cannot change its result: it certainly had no effect, or it is idempotent. A
+ * second acquire would find the scope held by the first, and a second release would report a lost lease.
+ */
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import { formatDuration, parseDuration } from '../../base/duration.ts'
+import type { Clients } from '../../http/client.ts'
+import { onDisconnect } from '../../http/disconnect.ts'
+import { credentialsOf } from '../../http/permissions.ts'
+import type { LeaseEndpointDependencies } from './dependencies.ts'
+import type { LeaderSearch } from './leader-search.ts'
+import { NotLeader } from './leases.ts'
+import { RELAYED, type Relay, type Unanswered } from './relay.ts'
+import { ifUndelivered, refuse } from './responses.ts'
+import { ACQUIRE, RELEASE, scopeOf, type AcquireBody } from './schemas.ts'
+
+const NO_LEADER = 'The leader is not responding. Another replica may take over soon. Try again.'
+
+/** An acquire that fails after this time has waited at the leader. */
+const QUEUED_MS = 250
+
+/** Runs `operation` if this replica is the leader, and otherwise relays the request. */
+export async function atLeader(
+  dependencies: LeaseEndpointDependencies,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  operation: () => unknown,
+): Promise<unknown> {
+  const { leases, relay, clients } = dependencies
+  const { socket } = request.raw
+  const body = request.routeOptions.schema === ACQUIRE ? (request.body as AcquireBody) : undefined
+  // Destroy the socket on a disconnect, because a half-closed one would stay open.
+  const mayWait = body !== undefined || !leases.isLeading
+  const stopWatching = mayWait ? onDisconnect(socket, () => socket.destroy()) : undefined
+  const shortenWait = body && waitOf(body)
+  let search: LeaderSearch | undefined
+  try {
+    for (;;) {
+      try {
+        if (await leases.decides()) return await operation()
+      } catch (error) {
+        if (!(error instanceof NotLeader)) throw error
+        shortenWait?.()
+        continue
+      }
+      if (relay === undefined) break
+      // Only the replica that has the client looks for the leader. That prevents loops.
+      if (RELAYED in request.headers) {
+        relay.decline(reply)
+        break
+      }
+      const [leader, sentAt] = [relay.leader, performance.now()]
+      const result = await relayToLeader(relay, clients, request, reply)
+      if (result === 'answered') return await reply.hijack()
+      if (result === 'unknown' && !isIdempotent(request)) break
+      const wasQueued =
+        body !== undefined && result !== 'not sent' && performance.now() - sentAt > QUEUED_MS
+      search ??= relay.search(socket)
+      if (!(await search.next({ leader, sentAt, wasQueued }, () => leases.isLeading))) break
+      shortenWait?.()
+    }
+    return await refuse(request, reply, 'lease-unavailable', { detail: NO_LEADER })
+  } finally {
+    stopWatching?.()
+  }
+}
+
+function isIdempotent({ routeOptions: { schema }, body }: FastifyRequest): boolean {
+  if (schema === ACQUIRE) return typeof (body as AcquireBody).retrySecret === 'string'
+  return schema !== RELEASE
+}
+
+/** Returns a function that takes the time since now off the request's `wait`. */
+function waitOf(body: { wait?: AcquireBody['wait'] }): (() => void) | undefined {
+  const waitMs = parseDuration(body.wait ?? '0s') ?? 0
+  if (waitMs === 0) return undefined
+  const askedAt = performance.now()
+  return () => {
+    body.wait = formatDuration(Math.max(0, Math.ceil(waitMs - (performance.now() - askedAt))))
+  }
+}
+
+/** Relays the request to the leader, and sends its response to the client. */
+async function relayToLeader(
+  relay: Relay,
+  clients: Clients,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<'answered' | Unanswered> {
+  const { routeOptions, raw } = request
+  const body = routeOptions.schema === ACQUIRE ? (request.body as AcquireBody) : undefined
+  const client = {
+    ...(body !== undefined && { holder: clients.holder(raw, body.holder ?? undefined) }),
+    ...(scopeOf(request) !== undefined && { credentials: credentialsOf(raw, clients) }),
+  }
+  const response = await relay.pass(request, reply, client)
+  if (typeof response === 'string') return response
+  const { location } = response.headers
+  if (location !== undefined) ifUndelivered(request, reply, () => void relay.release(location))
+  await reply.code(response.status).headers(response.headers).send(response.body)
+  return 'answered'
+}

@@ -1,0 +1,624 @@
+import type { Clock } from '../../base/clock.ts'
+import { WaitGroup } from '../../base/wait-group.ts'
+import type { Fence } from '../fence/fence.ts'
+import type { Granted } from '../fence/pending.ts'
+import type { Barrier } from '../fence/barrier.ts'
+import type { Leader } from '../fence/replica/election.ts'
+import type { Replica } from '../fence/replica/replica.ts'
+import { Write, type WaitResult } from '../fence/write.ts'
+import { raisedByGrant } from '../store/metadata.ts'
+import { pages } from '../store/pages.ts'
+import { ignoreStoreError, StoreError, type LeaseRow } from '../store/store.ts'
+import { nextToken, type Token } from '../../base/token.ts'
+import { newLeaseId } from './id.ts'
+import {
+  FREE,
+  SHORT_MS,
+  dueAt,
+  originalOf,
+  restored,
+  step,
+  type LeaseResult,
+  type AcquireRequest,
+  type Effect,
+  type End,
+  type Event,
+  type Lease,
+  type LeaseState,
+  type Limits,
+} from './lease.ts'
+
+export interface LeaseEvents {
+  /**
+   * Called just before the response. `from` is the previous mark. `clearedMs` is how long the lease
+   * waited for older writes to end.
+   */
+  granted(
+    scope: string,
+    lease: Lease,
+    request: AcquireRequest,
+    from: Token | undefined,
+    clearedMs: number,
+  ): void
+  ended(scope: string, lease: Lease, why: End, heldMs: number): void
+  /** The client disconnected while its request waited. */
+  left(scope: string, request: AcquireRequest, waitedFor: 'older writes' | 'holder'): void
+}
+
+export interface AcquireTerms extends Omit<AcquireRequest, 'id' | 'askedAt' | 'waitsUntil'> {
+  readonly waitMs: number
+  /** A request with the same secret is a replay. It gets the same lease, until that is renewed. */
+  readonly retrySecret?: string | undefined
+}
+
+export interface Held {
+  readonly scope: string
+  readonly lease: Lease
+}
+
+export interface Acquiring {
+  /** Never rejects. */
+  readonly response: Promise<LeaseResult>
+  /** Call when the client disconnects. It loses its place in the queue, or its pending grant. */
+  abandon(): void
+}
+
+/** The result of a manual override. */
+export interface Overridden {
+  readonly granted: Granted
+  /** The lease that has ended, if there was one. */
+  readonly lease: Lease | undefined
+}
+
+/** This replica does not decide leases at the moment. The operation had no effect, so it can go to the leader. */
+export class NotLeader extends StoreError {
+  constructor() {
+    super('this replica is no longer the leader')
+  }
+}
+
+/** How many leases are read from the store at a time. For each page, etcd visits all later keys. */
+const PAGE_SIZE = 10_000
+
+/** The delay before a grant that could not begin is checked again. */
+const RETRY_MS = 100
+
+/** A scope that is held, or about to be. */
+interface Entry {
+  state: LeaseState
+  /** When the timer fires. It may be early, because renewals do not move it. */
+  wakesAt: number
+  cancelWake: (() => void) | undefined
+}
+
+/**
+ * The leader's in-memory table of leases. A client gets its lease only after the grant is durable and
+ * all older writes of the scope have ended, also those under another name. A release or a new TTL is durable
+ * before it is confirmed.
+ *
+ * No response waits for any other change to be stored:
+ * - Renewals of short leases are stored only if they end a `retrySecret`. The next leader restarts the TTL.
+ * - A long lease is stored with a short TTL until the response, so an undelivered one expires soon.
+ * - An expiry is stored afterwards. A crash in between revives the lease for a while. That delays other
+ *   clients, but lets no stale write through.
+ */
+export class Leases implements Leader {
+  readonly #fence: Fence
+  readonly #barrier: Barrier
+  readonly #replica: Replica
+  readonly #limits: () => Limits
+  readonly #clock: Clock
+  readonly #events: LeaseEvents
+  /** See `names.ts`. */
+  readonly #isNamed: (scope: string) => boolean
+  readonly #scopes = new Map<string, Entry>()
+  /** The scopes that are held, by the id of their lease. */
+  readonly #byId = new Map<string, string>()
+  /** Requests that have no response yet, each with the clients that wait for it. */
+  readonly #responses = new Map<AcquireRequest, Set<(response: LeaseResult) => void>>()
+  /** The placeholder write with which each pending grant waits at the barrier, by lease id. */
+  readonly #clearing = new Map<string, Write>()
+  /** Defined once the leases are being read, or are known. */
+  #restoring: Promise<void> | undefined
+  #isRestored = false
+  /** Changes that are not stored yet. */
+  readonly #changes = new WaitGroup()
+  #isHandingOver = false
+  #stopped = false
+
+  constructor(
+    fence: Fence,
+    barrier: Barrier,
+    replica: Replica,
+    limits: () => Limits,
+    clock: Clock,
+    events: LeaseEvents,
+    isNamed: (scope: string) => boolean,
+  ) {
+    this.#fence = fence
+    this.#barrier = barrier
+    this.#replica = replica
+    this.#limits = limits
+    this.#clock = clock
+    this.#events = events
+    this.#isNamed = isNamed
+  }
+
+  /** Reloads the leases. Until now, another replica could have changed them. */
+  lead(): void {
+    this.resign()
+    // After a failure, the next lease request retries.
+    this.restore().catch(ignoreStoreError)
+  }
+
+  /** Drops all leases from memory. They remain in the store for the next leader. */
+  resign(): void {
+    this.#restoring = undefined
+    this.#isRestored = false
+    for (const { cancelWake, state } of this.#scopes.values()) {
+      cancelWake?.()
+      for (const to of state.queue) this.#respond(to, { is: 'moved' })
+    }
+    this.#scopes.clear()
+    this.#byId.clear()
+    for (const write of this.#clearing.values()) this.#barrier.abandon(write)
+    for (const to of [...this.#responses.keys()]) this.#respond(to, { is: 'unavailable' })
+  }
+
+  /**
+   * Stops deciding for good, before this replica resigns. Pending acquires go to the next leader. Resolves when the
+   * store has all changes, so that the next leader finds no lease that nobody has received.
+   */
+  handOver(): Promise<void> {
+    this.#isHandingOver = true
+    for (const scope of [...this.#scopes.keys()]) {
+      const asking = this.asking(scope)
+      for (const request of asking) this.#respond(request, { is: 'moved' })
+      // From the back, or the next in the queue would get a grant.
+      for (const request of asking.toReversed()) this.#apply(scope, { is: 'left', request })
+    }
+    return this.#changes.whenIdle()
+  }
+
+  /**
+   * Whether this replica is the leader. Call it before any lease operation. Resolves when the leases
+   * are loaded, and rejects with a `StoreError` if they cannot be read.
+   */
+  async decides(): Promise<boolean> {
+    if (this.isLeading) await this.restore()
+    return this.isLeading
+  }
+
+  /**
+   * Throws `NotLeader` unless the table is complete and current. Any wait after `decides` can end that. In an empty
+   * table, every scope would seem free and every lease over.
+   */
+  assertDecides(): void {
+    if (!this.#decidesNow || this.#isHandingOver) throw new NotLeader()
+  }
+
+  get #decidesNow(): boolean {
+    return this.#isRestored && this.#replica.isLeading
+  }
+
+  get isLeading(): boolean {
+    return this.#replica.isLeading && !this.#isHandingOver
+  }
+
+  /** Reads the leases, if they are not known yet. Rejects with a `StoreError`. */
+  restore(): Promise<void> {
+    if (this.#restoring !== undefined) return this.#restoring
+    const restoring = this.#read(() => this.#restoring === restoring)
+    restoring.catch(() => {
+      if (this.#restoring === restoring) this.#restoring = undefined
+    })
+    return (this.#restoring = restoring)
+  }
+
+  async #read(isWanted: () => boolean): Promise<void> {
+    const rows: LeaseRow[] = []
+    for await (const page of pages((after) => this.#replica.leases(after, PAGE_SIZE), PAGE_SIZE)) {
+      if (!isWanted()) break
+      rows.push(...page)
+    }
+    if (!isWanted()) throw new NotLeader()
+    for (const row of rows) {
+      const state = restored(row, this.#clock.now(), Date.now(), this.#replica.renewalsEndedAt)
+      const entry: Entry = { state, wakesAt: Infinity, cancelWake: undefined }
+      this.#byId.set(row.id, row.scope)
+      this.#scopes.set(row.scope, entry)
+      this.#wakeInTime(row.scope, entry)
+    }
+    this.#isRestored = true
+  }
+
+  /** Requests the lease of `scope`. The response may take the longer of `waitMs` and `takeoverTimeoutMs`. */
+  acquire(scope: string, terms: AcquireTerms): Acquiring {
+    this.assertDecides()
+    const now = this.#clock.now()
+    const request = this.#requestOf(scope, terms, now)
+    const clients = this.#responses.get(request) ?? new Set()
+    this.#responses.set(request, clients)
+    let respond: (response: LeaseResult) => void
+    const response = new Promise<LeaseResult>((resolve) => clients.add((respond = resolve)))
+    if (this.#stopped) this.#respond(request, { is: 'unavailable' })
+    else if (clients.size === 1) this.#apply(scope, { is: 'asked', request }, now)
+    return {
+      response,
+      abandon: () => {
+        if (!this.#responses.has(request) || !clients.delete(respond) || clients.size > 0) return
+        this.#reportLeft(scope, request)
+        this.#apply(scope, { is: 'left', request })
+        this.#responses.delete(request)
+      },
+    }
+  }
+
+  #reportLeft(scope: string, request: AcquireRequest): void {
+    const { holding, queue } = this.#scopes.get(scope)?.state ?? FREE
+    if (holding.is === 'clearing') this.#events.left(scope, request, 'older writes')
+    else if (queue.includes(request)) this.#events.left(scope, request, 'holder')
+  }
+
+  /** A replay shares the request that it repeats while that is pending, and otherwise takes its id. */
+  #requestOf(scope: string, terms: AcquireTerms, now: number): AcquireRequest {
+    const { holder, ttlMs, sealed, waitMs, retrySecret, requestId, traceId } = terms
+    const id = newLeaseId(retrySecret)
+    const attempt = { askedAt: now, waitsUntil: now + waitMs, requestId, traceId }
+    // An expired lease cannot be replayed.
+    this.#findAt(scope, now)
+    const original = originalOf(this.#scopes.get(scope)?.state ?? FREE, id)
+    if (original === undefined || 'token' in original) {
+      return { id: original?.id ?? id, holder, ttlMs, sealed, ...attempt }
+    }
+    return this.#responses.has(original) ? original : { ...original, ...attempt }
+  }
+
+  /** Restarts the TTL of a lease. Returns undefined if the lease has ended or never existed. */
+  renew(id: string): Held | undefined {
+    this.assertDecides()
+    return this.#renew(id, { is: 'renewed' })
+  }
+
+  /**
+   * Renews a lease with a new TTL. That is durable first: the next leader would otherwise end the lease
+   * earlier than its holder expects. Rejects with a `StoreError`; either TTL may then be stored.
+   */
+  async renewFor(id: string, ttlMs: number): Promise<Held | undefined> {
+    const held = this.renew(id)
+    if (held === undefined || held.lease.ttlMs === ttlMs) return held
+    const stored = this.#replica.putLease(this.#rowOf(held.scope, { ...held.lease, ttlMs }))
+    return this.#track(
+      stored.then(() => {
+        this.#assertLeading()
+        return this.#renew(id, { is: 'renewed', ttlMs })
+      }),
+    )
+  }
+
+  #renew(id: string, renewal: Extract<Event, { is: 'renewed' }>): Held | undefined {
+    const now = this.#clock.now()
+    const before = this.findById(id, now)
+    if (before === undefined) return undefined
+    const { scope } = before
+    this.#apply(scope, renewal, now)
+    const lease = this.#findAt(scope, now)
+    if (lease === undefined) return undefined
+    // This also stores a shortened TTL again, which a concurrent renewal may have overwritten.
+    if (before.lease.ttlMs > SHORT_MS || before.lease.isReplayable) this.#record(scope, lease)
+    return { scope, lease }
+  }
+
+  /**
+   * Ends a lease. Resolves to true once that is durable, or to false if the lease had already ended or
+   * never existed. If it rejects with a `StoreError`, the lease stays active.
+   */
+  async release(id: string): Promise<boolean> {
+    this.assertDecides()
+    const held = this.findById(id)
+    return held !== undefined && this.#track(this.#end(held.scope, held.lease))
+  }
+
+  /** Like `release`, for the lease or the pending request with this secret. Its client does not know the id. */
+  async cancel(scope: string, retrySecret: string): Promise<boolean> {
+    this.assertDecides()
+    const original = originalOf(this.#scopes.get(scope)?.state ?? FREE, newLeaseId(retrySecret))
+    if (original === undefined) return false
+    if (this.#byId.has(original.id) || 'token' in original) return this.release(original.id)
+    this.#reportLeft(scope, original)
+    this.#respond(original, { is: 'unavailable' })
+    this.#apply(scope, { is: 'left', request: original })
+    return true
+  }
+
+  /**
+   * Manually raises the mark of a scope, and ends the lease if that makes it stale. Without `to`, ends
+   * the current lease, or returns undefined if there is none. The next waiting request gets the scope.
+   * Rejects with a `StoreError`; the mark may still have risen.
+   */
+  async override(
+    scope: string,
+    to: Token | undefined,
+    by: string,
+  ): Promise<Overridden | undefined> {
+    this.assertDecides()
+    const found = this.find(scope)
+    const next = to ?? (found && nextToken(found.token))
+    if (next === undefined) return undefined
+    // Raise the mark first, to fence this holder before the next one can get the lease.
+    const granted = await this.#fence.raise(scope, next, by)
+    const lease = this.find(scope)
+    if (lease === undefined || lease.token >= granted.token) return { granted, lease: undefined }
+    await this.#track(this.#end(scope, lease))
+    return { granted, lease }
+  }
+
+  async #end(scope: string, lease: Lease): Promise<boolean> {
+    await this.#replica.deleteLease(scope, lease.token)
+    this.#assertLeading()
+    const now = this.#clock.now()
+    const held = this.findById(lease.id, now)
+    if (held === undefined) return false
+    // A renewal in the meantime may have stored the lease again.
+    if (held.lease !== lease) this.#inBackground(this.#replica.deleteLease(scope, lease.token))
+    this.#apply(scope, { is: 'released' }, now)
+    return true
+  }
+
+  /** After a commit, which the store may have ignored because this replica was no longer the leader. */
+  #assertLeading(): void {
+    if (!this.#decidesNow) throw new StoreError('this replica is no longer the leader')
+  }
+
+  /** Ends a lease at once, because its response did not reach the client. */
+  abandon(id: string): void {
+    const now = this.#clock.now()
+    const held = this.findById(id, now)
+    if (held !== undefined) this.#apply(held.scope, { is: 'abandoned' }, now)
+  }
+
+  /** Returns undefined if the lease is over at `now`, or never existed. */
+  findById(id: string, now = this.#clock.now()): Held | undefined {
+    const scope = this.#byId.get(id)
+    if (scope === undefined) return undefined
+    // `#findAt` ends the lease if that is due.
+    const lease = this.#findAt(scope, now)
+    return lease?.id === id ? { scope, lease } : undefined
+  }
+
+  /** The current lease of `scope`. */
+  find(scope: string): Lease | undefined {
+    return this.#findAt(scope, this.#clock.now())
+  }
+
+  #findAt(scope: string, now: number): Lease | undefined {
+    if (!this.#scopes.has(scope)) return undefined
+    this.#apply(scope, { is: 'time passed' }, now)
+    const holding = this.#scopes.get(scope)?.state.holding
+    return holding?.is === 'held' ? holding.lease : undefined
+  }
+
+  /** The pending requests for `scope` in arrival order, including the one being granted or replayed. */
+  asking(scope: string): readonly AcquireRequest[] {
+    const state = this.#scopes.get(scope)?.state
+    if (state === undefined) return []
+    const { holding, queue } = state
+    if (holding.is === 'free') return queue
+    const first = holding.is === 'held' ? holding.replay?.to : holding.to
+    return first === undefined ? queue : [first, ...queue]
+  }
+
+  /**
+   * How much longer the grant of `scope` waits for older writes, if it does. The time is known only while they all
+   * settle here, or belong to a session that is gone. Otherwise it is `takeoverTimeout`, which is chosen to outlast them.
+   */
+  clearingOf(scope: string): { readonly ms: number; readonly isKnown: boolean } | undefined {
+    const write = this.#clearing.get(this.asking(scope)[0]?.id ?? '')
+    if (write?.place.at !== 'waiting') return undefined
+    const { writes, settling } = this.#barrier.state(scope)
+    const isOlder = ({ token }: { readonly token: Token }) => token < write.token
+    const elsewhereMs = this.#barrier.waitsElsewhere(scope) ? this.#replica.status.settlingMs : 0
+    const hereMs = settling.filter(isOlder).map(({ until }) => until - this.#clock.now())
+    const ms = Math.max(elsewhereMs, ...hereMs)
+    const isKnown = ms > 0 && !writes.some(isOlder)
+    return { ms: isKnown ? ms : this.#limits().takeoverTimeoutMs, isKnown }
+  }
+
+  /** The scopes with pending requests. */
+  *wantedScopes(): Iterable<string> {
+    for (const scope of this.#scopes.keys()) if (this.asking(scope).length > 0) yield scope
+  }
+
+  /** The scopes that are held. Empty unless this replica is the leader. */
+  heldScopes(): Iterable<string> {
+    return this.#byId.values()
+  }
+
+  /** How long a lease has left, in ms. */
+  remainingMs({ until }: Lease): number {
+    return Math.max(0, until - this.#clock.now())
+  }
+
+  /** How many leases there are now. */
+  get active(): number {
+    return this.#byId.size
+  }
+
+  /** How long ago the oldest current lease was granted, in ms. 0 if there is none. */
+  get oldestMs(): number {
+    const now = this.#clock.now()
+    let oldest = now
+    for (const { state } of this.#scopes.values()) {
+      if (state.holding.is === 'held') oldest = Math.min(oldest, state.holding.lease.grantedAt)
+    }
+    return now - oldest
+  }
+
+  /** Refuses waiting and future requests, and cancels the expiry timers. */
+  stop(): void {
+    this.#stopped = true
+    for (const entry of this.#scopes.values()) {
+      entry.cancelWake?.()
+      const waiting = entry.state.queue
+      entry.state = { ...entry.state, queue: [] }
+      for (const request of waiting) this.#respond(request, { is: 'unavailable' })
+    }
+    for (const write of this.#clearing.values()) this.#barrier.abandon(write)
+  }
+
+  /**
+   * Applies an event to a scope. If the event depends on a lookup, pass the `now` of that lookup:
+   * the lease could expire between two readings of the clock.
+   */
+  #apply(scope: string, event: Event, now = this.#clock.now()): void {
+    const entry = this.#scopes.get(scope) ?? {
+      state: FREE,
+      wakesAt: Infinity,
+      cancelWake: undefined,
+    }
+    const { state, effects } = step(entry.state, event, now, this.#limits())
+    entry.state = state
+    if (state.holding.is === 'free') {
+      entry.cancelWake?.()
+      this.#scopes.delete(scope)
+    } else {
+      this.#scopes.set(scope, entry)
+      this.#wakeInTime(scope, entry)
+    }
+    for (const effect of effects) this.#do(scope, effect)
+  }
+
+  #do(scope: string, effect: Effect): void {
+    switch (effect.do) {
+      case 'grant':
+        this.#inBackground(this.#grant(scope, effect.to))
+        return
+      case 'clear':
+        // The wait of an earlier replay may still go on.
+        if (!this.#clearing.has(effect.lease.id)) void this.#clear(scope, effect.lease)
+        return
+      case 'restart':
+        if (effect.lease.ttlMs > SHORT_MS) this.#record(scope, effect.lease)
+        return
+      case 'begin': {
+        const { lease, request, from, clearedMs } = effect
+        this.#byId.set(lease.id, scope)
+        if (lease.ttlMs > SHORT_MS) this.#record(scope, lease)
+        this.#events.granted(scope, lease, request, from, clearedMs)
+        return
+      }
+      case 'respond':
+        this.#respond(effect.to, effect.response)
+        return
+      case 'end': {
+        const { lease, why } = effect
+        this.#byId.delete(lease.id)
+        const write = this.#clearing.get(lease.id)
+        if (write !== undefined) this.#barrier.abandon(write)
+        this.#events.ended(scope, lease, why, this.#clock.now() - lease.grantedAt)
+        // The store reports a failure itself. The next grant of the scope replaces the lease.
+        if (why !== 'released') this.#inBackground(this.#replica.deleteLease(scope, lease.token))
+        return
+      }
+      default:
+        effect satisfies never
+    }
+  }
+
+  async #grant(scope: string, to: AcquireRequest): Promise<void> {
+    const { id, holder, sealed = true, requestId, traceId } = to
+    const ttlMs = Math.min(to.ttlMs, SHORT_MS)
+    const by = raisedByGrant(holder, requestId, traceId)
+    try {
+      const { token, from } = await this.#fence.grant(scope, { id, holder, ttlMs }, by)
+      if (!sealed) {
+        // A store takes every new lease as sealed.
+        const now = Date.now()
+        await this.#replica.putLease({
+          scope,
+          id,
+          token,
+          holder,
+          ttlMs,
+          sealed,
+          grantedAt: now,
+          renewedAt: now,
+        })
+      }
+      this.#apply(scope, { is: 'granted', id, token, from })
+    } catch (error) {
+      ignoreStoreError(error)
+      this.#apply(scope, { is: 'failed', id })
+    }
+  }
+
+  /** Stores a lease whose TTL has just begun, in the background. */
+  #record(scope: string, lease: Lease): void {
+    this.#inBackground(this.#replica.putLease(this.#rowOf(scope, lease)))
+  }
+
+  #rowOf(scope: string, lease: Lease): LeaseRow {
+    const { id, token, holder, ttlMs, sealed, isReplayable, grantedAt } = lease
+    const renewedAt = Date.now()
+    // Equal times tell the next leader that the lease has not been renewed.
+    const ageMs = isReplayable ? 0 : Math.max(1, Math.round(this.#clock.now() - grantedAt))
+    return { scope, id, token, holder, ttlMs, grantedAt: renewedAt - ageMs, renewedAt, sealed }
+  }
+
+  /**
+   * Waits as the first write of the new owner would, but sends nothing. Every grant and every replay ends here. A
+   * reload can happen during any earlier wait, so the names are checked in the turn in which the lease begins.
+   */
+  async #clear(scope: string, { id, token }: Lease): Promise<void> {
+    let write: Write
+    let turn: WaitResult
+    do {
+      write = new Write(scope, token, 'lease', false)
+      this.#clearing.set(id, write)
+      const { verdict } = await this.#fence.decide(write)
+      if (this.#stopped) this.#barrier.abandon(write)
+      if (verdict === 'admitted') turn = await this.#barrier.turn(write)
+      else turn = verdict === 'stale' || verdict === 'left' ? verdict : 'busy'
+      if (turn === 'go') {
+        this.#barrier.end(write, 0)
+        if (!this.#isNamed(scope)) turn = 'busy'
+      }
+      // A wait at the barrier ends after `takeoverTimeout`, but the client's `wait` may be longer.
+      if (turn === 'busy') await this.#pause(RETRY_MS)
+    } while (turn === 'busy' && !write.left)
+    this.#clearing.delete(id)
+    // Another replica may have become the leader while this process was paused.
+    const isCleared = turn === 'go' && this.#replica.isLeading
+    this.#apply(scope, { is: isCleared ? 'cleared' : 'dropped', id })
+  }
+
+  /** Makes `handOver` wait for an operation that changes the store. */
+  #track<T>(change: Promise<T>): Promise<T> {
+    this.#changes.add()
+    return change.finally(() => this.#changes.done())
+  }
+
+  #inBackground(change: Promise<void>): void {
+    this.#track(change).catch(ignoreStoreError)
+  }
+
+  #pause(ms: number): Promise<void> {
+    return new Promise((resolve) => this.#clock.after(ms, resolve))
+  }
+
+  #respond(to: AcquireRequest, response: LeaseResult): void {
+    for (const respond of this.#responses.get(to) ?? []) respond(response)
+    this.#responses.delete(to)
+  }
+
+  #wakeInTime(scope: string, entry: Entry): void {
+    const due = dueAt(entry.state) ?? Infinity
+    if (due >= entry.wakesAt || this.#stopped) return
+    entry.cancelWake?.()
+    entry.wakesAt = due
+    entry.cancelWake = this.#clock.after(due - this.#clock.now(), () => {
+      entry.wakesAt = Infinity
+      this.#apply(scope, { is: 'time passed' })
+    })
+  }
+}

@@ -1,0 +1,159 @@
+/** The four operations of the lease API. They run at the leader, for requests that are valid and permitted. */
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import { formatDuration } from '../../base/duration.ts'
+import { LEGACY_HINTS } from '../../base/legacy.ts'
+import { formatToken, type Token } from '../../base/token.ts'
+import { traceIdOf } from '../../http/trace.ts'
+import type { LeaseEndpointDependencies, LeaseEndpointSettings } from './dependencies.ts'
+import { NotLeader, type Held, type Leases } from './leases.ts'
+import { ifUndelivered, refuse } from './responses.ts'
+import type { AcquireBody, Grant, LeaseStatus, RenewBody } from './schemas.ts'
+import { termsOf, ttlOf } from './terms.ts'
+
+export interface ByLease {
+  Params: { lease: string }
+  Querystring: { scope?: string }
+  Body: RenewBody
+}
+
+export interface ByScope {
+  Querystring: { scope: string }
+}
+
+export async function acquire(
+  { leases, scopes, whenNamed, seals, clients, events, relay }: LeaseEndpointDependencies,
+  settings: LeaseEndpointSettings,
+  request: FastifyRequest<{ Body: AcquireBody }>,
+  reply: FastifyReply,
+) {
+  // Fetch the key before the grant: a lease whose token cannot be sealed is useless.
+  await seals.sealer()
+  const { body, raw } = request
+  const holder = (await relay?.holderOf(request)) ?? clients.holder(raw, body.holder ?? undefined)
+  const terms = termsOf(body, holder, settings)
+  if ('error' in terms) return refuse(request, reply, 'lease-request', { detail: terms.error })
+  const refuseBusy = (scope: string) => {
+    events.timedOut()
+    return refuse(request, reply, 'lease-busy', { scope })
+  }
+  const refuseName = () => {
+    const detail = scopes.explain(terms.scope)
+    const hint = LEGACY_HINTS['any-lease-name']
+    return refuse(request, reply, 'lease-request', { scope: terms.scope, detail, hint })
+  }
+  // `Leases` enforces this. Asking first keeps a request from raising a mark that other replicas still use.
+  if (!(await whenNamed(terms.scope))) return refuseBusy(terms.scope)
+  const { legacy } = settings
+  const takesAnyName = legacy.includes('any-lease-name')
+  const scope = scopes.find(terms.scope) ?? (takesAnyName ? terms.scope : undefined)
+  if (scope === undefined) return refuseName()
+  // The client may have disconnected during the waits above.
+  if (raw.socket.destroyed) return reply.hijack()
+  const sealed = !legacy.includes('bare-tokens')
+  const about = { requestId: request.id, traceId: traceIdOf(raw) }
+  const acquiring = leases.acquire(scope, { ...terms, ...about, sealed })
+  reply.raw.once('close', () => acquiring.abandon())
+  const response = await acquiring.response
+  switch (response.is) {
+    case 'granted': {
+      const { lease } = response
+      // A reload may have removed the scope while the request waited.
+      if (!takesAnyName && !scopes.someRouteOf(scope, () => true)) {
+        leases.abandon(lease.id)
+        return refuseName()
+      }
+      ifUndelivered(request, reply, () => leases.abandon(lease.id))
+      // The key may have been replaced while the request waited.
+      const seal = await seals.sealer()
+      reply.code(201).header('Location', `${settings.prefix}/leases/${lease.id}`)
+      return grantOf({ scope, lease }, seal)
+    }
+    case 'held': {
+      const { lease } = response
+      const seconds = lease && Math.max(1, Math.ceil(leases.remainingMs(lease) / 1000))
+      return refuse(request, reply, 'lease-held', {
+        scope,
+        holder: lease?.holder,
+        ...(legacy.includes('marks-in-errors')
+          ? { token: lease?.token }
+          : { hint: LEGACY_HINTS['marks-in-errors'] }),
+        retryAfter: seconds,
+        detail:
+          lease &&
+          `Held by ${lease.holder} for another ${seconds} s, unless renewed. Try again later, or ask with a longer "wait".`,
+      })
+    }
+    case 'full':
+      return refuse(request, reply, 'lease-full', { scope })
+    case 'busy':
+      return refuseBusy(scope)
+    case 'unavailable':
+      return refuse(request, reply, 'lease-unavailable', { scope })
+    case 'moved':
+      throw new NotLeader()
+    default:
+      return response satisfies never
+  }
+}
+
+export async function renew(
+  { leases, seals, events }: LeaseEndpointDependencies,
+  settings: LeaseEndpointSettings,
+  request: FastifyRequest<ByLease>,
+  reply: FastifyReply,
+) {
+  const { body, params } = request
+  const seal = await seals.sealer()
+  const ttlMs = ttlOf(body, settings)
+  if (typeof ttlMs === 'object')
+    return refuse(request, reply, 'lease-request', { detail: ttlMs.error })
+  const held =
+    ttlMs === undefined ? leases.renew(params.lease) : await leases.renewFor(params.lease, ttlMs)
+  events.renewalEnded(held === undefined ? 'over' : 'renewed')
+  return held === undefined ? refuse(request, reply, 'lease-over') : grantOf(held, seal)
+}
+
+export async function release(
+  { leases, scopes }: LeaseEndpointDependencies,
+  request: FastifyRequest<ByLease>,
+  reply: FastifyReply,
+) {
+  const { lease } = request.params
+  const { scope } = request.query
+  const hasEnded =
+    (await leases.release(lease)) ||
+    (scope !== undefined &&
+      (await leases.cancel(scopes.find(scope) ?? scope.normalize('NFC'), lease)))
+  return hasEnded ? reply.code(204).send() : refuse(request, reply, 'lease-over')
+}
+
+export function lookUp(
+  { leases, scopes }: LeaseEndpointDependencies,
+  request: FastifyRequest<ByScope>,
+  reply: FastifyReply,
+) {
+  const scope = scopes.find(request.query.scope) ?? request.query.scope.normalize('NFC')
+  leases.assertDecides()
+  const lease = leases.find(scope)
+  if (lease === undefined)
+    return refuse(request, reply, 'lease-none', { scope, ...explainWait(leases.clearingOf(scope)) })
+  const { holder, token } = lease
+  const remaining = formatDuration(Math.ceil(leases.remainingMs(lease)))
+  return reply.send({ scope, holder, token: formatToken(token), remaining } satisfies LeaseStatus)
+}
+
+function explainWait(clearing: ReturnType<Leases['clearingOf']>) {
+  if (clearing === undefined) return undefined
+  const retryAfter = Math.ceil(clearing.ms / 1000)
+  const detail = clearing.isKnown
+    ? `An earlier write may still take effect. The next lease begins when it has settled, in about ${retryAfter} s.`
+    : `An earlier write has not ended. The next lease begins when it has, normally within ${retryAfter} s.`
+  return { retryAfter, detail }
+}
+
+/** The token keeps the text that it was granted with, because holders compare it. */
+function grantOf({ scope, lease }: Held, seal: (scope: string, token: Token) => string): Grant {
+  const number = formatToken(lease.token)
+  const token = lease.sealed ? seal(scope, lease.token) : number
+  return { lease: lease.id, scope, token, number, ttl: formatDuration(lease.ttlMs) }
+}

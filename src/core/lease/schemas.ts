@@ -1,0 +1,115 @@
+/** The requests and responses of the lease API. docs/reference/openapi.yaml is generated from them. */
+import type { FastifyRequest } from 'fastify'
+import { objectSchema, openSchema } from '../../http/json-api.ts'
+
+const scope = {
+  type: 'string',
+  minLength: 1,
+  maxLength: 4096,
+  description: 'A scope exactly as a route produces it, such as /jobs/17.',
+}
+
+/** Many serializers write an absent value as null. */
+const optional = (description: string) => ({ type: ['string', 'null'], description })
+
+export const ACQUIRE = {
+  querystring: openSchema({}),
+  body: objectSchema(
+    {
+      scope,
+      holder: {
+        ...optional("A display name. Default: the client's address."),
+        minLength: 1,
+        maxLength: 256,
+      },
+      ttl: optional('A duration, such as 15s or 1m30s. Default: leases.defaultTtl.'),
+      wait: optional('How long to queue behind the holder, such as 1m. Default: 0s.'),
+      retrySecret: {
+        ...optional(
+          'At least 128 random bits. Until the first renewal, a request with the same secret gets the same lease.',
+        ),
+        pattern: '^[A-Za-z0-9_-]{22,128}$',
+      },
+    },
+    ['scope'],
+  ),
+}
+
+export interface AcquireBody {
+  readonly scope: string
+  readonly holder?: string | null
+  readonly ttl?: string | null
+  readonly wait?: string | null
+  readonly retrySecret?: string | null
+}
+
+export const RENEW = {
+  querystring: openSchema({}),
+  body: openSchema({ ttl: optional('A new TTL, for this and all later renewals.') }),
+}
+
+export const RELEASE = {
+  querystring: openSchema({
+    scope: {
+      ...scope,
+      description: "With it, the path may have the request's retrySecret in place of the lease.",
+    },
+  }),
+  body: openSchema({}),
+}
+
+export interface RenewBody {
+  readonly ttl?: string | null
+}
+
+export const LOOK_UP = { querystring: objectSchema({ scope }, ['scope']) }
+
+/** The scope of an acquire or a lookup. Other requests need no permission, because a lease id proves it. */
+export function scopeOf({
+  routeOptions: { schema },
+  body,
+  query,
+}: FastifyRequest): string | undefined {
+  if (schema === ACQUIRE) return (body as AcquireBody).scope
+  return schema === LOOK_UP ? (query as { scope: string }).scope : undefined
+}
+
+/** A lease, as only its holder sees it. */
+export interface Grant {
+  /** The secret id that renews and releases the lease. */
+  readonly lease: string
+  readonly scope: string
+  /** To be sent unchanged with each write. */
+  readonly token: string
+  /** The token without its seal, as the upstream gets it. */
+  readonly number: string
+  /** A whole number with one of the units ms, s, m and h. */
+  readonly ttl: string
+}
+
+/** A lease, as others see it. */
+export interface LeaseStatus {
+  readonly scope: string
+  readonly holder: string
+  /** Without its seal. */
+  readonly token: string
+  /** The time until it expires, unless it is renewed. */
+  readonly remaining: string
+}
+
+/** Every refusal (RFC 9457). `detail` says what to do. */
+export interface LeaseProblem {
+  /** urn:fencing-proxy:problem: and the name of the error. */
+  readonly type: string
+  readonly title: string
+  readonly status: number
+  readonly detail: string
+  readonly requestId: string
+  readonly scope?: string
+  /** In a 409: the name of the scope's holder, if it has one. */
+  readonly holder?: string
+  /** The holder's number, with `legacy: [marks-in-errors]`. */
+  readonly token?: string
+  /** Names the value of `legacy` that an older program needs. */
+  readonly hint?: string
+}

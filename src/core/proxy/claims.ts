@@ -1,0 +1,185 @@
+/** Finds the scopes that a write needs, and the token that the client sent for each. Pure. */
+import type { PresentedToken } from '../fence/seal.ts'
+import type { RequestHeaders } from '../../http/headers.ts'
+import { REFUSALS } from '../../http/problems.ts'
+import {
+  allowedNames,
+  declaredScope,
+  meantDeclared,
+  resemblesDeclared,
+} from '../routing/declared.ts'
+import { explainDot } from '../routing/final-dots.ts'
+import type { LeasableScopes } from '../routing/leasable.ts'
+import type { Covered } from '../routing/route.ts'
+import type { Rules } from '../routing/rules.ts'
+import { MAX_SCOPE_BYTES, type CompiledRoute } from '../routing/scope.ts'
+import { fold } from '../routing/shape.ts'
+import { tokenError, type Pair, type TokenError, type TokenHeader } from './token-header.ts'
+
+/** The client claims to own `scope` with this token. */
+export interface Claim extends PresentedToken {
+  readonly scope: string
+  /** The label of the route that made or accepted the scope. */
+  readonly route: string
+}
+
+/** The route's own scope comes first. No scope is there twice. */
+export type Claims = readonly [Claim, ...Claim[]]
+
+/** The write cannot be fenced. */
+export interface Unclaimed extends TokenError {
+  /** `missingToken` or `missingScope` lets it pass. */
+  readonly passes?: boolean
+}
+
+export function claimsOf(
+  header: TokenHeader,
+  headers: RequestHeaders,
+  target: Covered,
+  rules: Rules,
+  scopes: LeasableScopes,
+): Claims | Unclaimed {
+  const pairs = header.readPairs(headers)
+  if (pairs === undefined) return fromToken(header, headers, target, rules)
+  return 'result' in pairs ? pairs : fromPairs(pairs, target, rules, scopes)
+}
+
+/** The client has named no scope. */
+function fromToken(
+  header: TokenHeader,
+  headers: RequestHeaders,
+  target: Covered,
+  { missingToken, missingScope }: Rules,
+): Claims | Unclaimed {
+  const { route, scope } = target
+  const presented = header.read(headers)
+  if (presented === 'missing') {
+    const passes = missingToken === 'pass'
+    const naming = missingScope === 'reject' && !passes ? ` ${askForName(target)}` : ''
+    const remedy = header.hasSeals ? USE_RUN : ''
+    const detail = `${REFUSALS.missing.detail} The header is ${header.name}.${naming}${remedy}`
+    return { result: 'missing', detail, passes }
+  }
+  if (scope === undefined || missingScope === 'reject') {
+    const problem = `The token comes without a scope. ${askForName(target)}`
+    return { ...unscoped(problem), passes: missingScope === 'pass' }
+  }
+  if (presented === 'malformed') {
+    return {
+      result: presented,
+      detail: `${REFUSALS.malformed.detail} The header is ${header.name}.`,
+    }
+  }
+  return [{ scope, route: route.label, token: presented.token, seal: presented.seal }]
+}
+
+function fromPairs(
+  pairs: readonly Pair[],
+  target: Covered,
+  rules: Rules,
+  scopes: LeasableScopes,
+): Claims | Unclaimed {
+  const { destination } = target
+  const claims: Claim[] = []
+  const isOneScope = destination === undefined || destination.scope === target.scope
+  const declaring = declaringRoutesOf(target)
+  let others = pairs
+  for (const { scope, route } of isOneScope ? [target] : [target, destination]) {
+    if (scope === undefined) continue
+    const own = others.filter((pair) => isSpellingOf(scope, route, pair.scope))
+    if (own.length === 0) {
+      // One lease's token outside its scope is `unissued`, with or without the header. No seal is empty.
+      const [first] = pairs
+      const isPlain = pairs.length === 1 && isOneScope && declaring.length === 0
+      if (isPlain && first?.seal !== undefined)
+        return [{ scope, route: route.label, token: first.token, seal: '' }]
+      return unscoped(
+        `This request writes to the scope ${scope}, which Fencing-Token-Scope does not list.`,
+      )
+    }
+    for (const { token, seal } of own) claims.push({ scope, route: route.label, token, seal })
+    others = others.filter((pair) => !own.includes(pair))
+  }
+  // A client sends all that it holds. Without `declare`, the request cannot write to the rest.
+  const listed = declaring.length > 0 ? others : []
+  const declared = listed.map((pair) => declaredClaim(declaring, pair))
+  const hasFit = claims.length > 0 || declared.some((claim) => claim !== undefined)
+  for (const [i, pair] of listed.entries()) {
+    const claim = declared[i] ?? (hasFit ? foreignClaim(declaring, pair, scopes) : undefined)
+    const { scope } = claim ?? pair
+    if (Buffer.byteLength(scope) > MAX_SCOPE_BYTES) return TOO_LONG
+    const undotted = scopes.undotted(scope)
+    if (undotted !== undefined) return unscoped(explainDot(scope, undotted))
+    if (claim === undefined) return notAllowed(declaring, pair.scope)
+    claims.push(claim)
+  }
+  if (claims.length > 1) {
+    if (new Set(claims.map(({ scope }) => scope)).size < claims.length) return TWO_SPELLINGS
+    if (rules.repeat === 'once') return ONCE
+  }
+  // There is a pair, and a route has a scope of its own or `declare`.
+  return claims as [Claim, ...Claim[]]
+}
+
+function declaringRoutesOf({ route, destination }: Covered): CompiledRoute[] {
+  // The patterns of an observed Destination must not refuse a write.
+  const routes = destination?.route.config.mode === 'enforce' ? [route, destination.route] : [route]
+  return routes.filter(({ config }) => config.declare !== undefined)
+}
+
+function declaredClaim(routes: readonly CompiledRoute[], pair: Pair): Claim | undefined {
+  for (const { declared, label } of routes) {
+    const scope = declaredScope(declared, pair.scope)
+    if (scope !== undefined) return { scope, route: label, token: pair.token, seal: pair.seal }
+  }
+  return undefined
+}
+
+/**
+ * The scope of another route. It is fenced too, because the body may write to it. A misspelling of a declared scope
+ * does not count, even if another route makes it: the resource that it means would be written without a check.
+ */
+function foreignClaim(
+  routes: readonly CompiledRoute[],
+  { scope: text, token, seal }: Pair,
+  scopes: LeasableScopes,
+): Claim | undefined {
+  if (routes.some(({ declared }) => resemblesDeclared(declared, text))) return undefined
+  const scope = scopes.find(text)
+  return scope === undefined ? undefined : { scope, route: routes[0]?.label ?? '', token, seal }
+}
+
+/** Whether a client may write `text` for `scope`, because the route accepts both spellings in a request. */
+function isSpellingOf(scope: string, { config }: CompiledRoute, text: string): boolean {
+  if (text === scope) return true
+  const hasUuid = [config.path, config.scope].some((pattern) => pattern?.includes(':uuid}'))
+  const spelled = hasUuid ? text.replace(UUID, (uuid) => uuid.toLowerCase()) : text
+  return fold(config, spelled) === scope.normalize('NFC')
+}
+
+const UUID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/gi
+
+function askForName(target: Covered): string {
+  return `Send the name of the token's lock in the header Fencing-Token-Scope. ${allowedNames(declaringRoutesOf(target))}`
+}
+
+function notAllowed(routes: readonly CompiledRoute[], name: string): Unclaimed {
+  const [meant] = routes.flatMap(({ declared }) => meantDeclared(declared, name) ?? [])
+  const advice = meant === undefined ? '' : ` Send ${meant}.`
+  return unscoped(
+    `In Fencing-Token-Scope, ${name} fits no pattern of this route.${advice} ${allowedNames(routes)}`,
+  )
+}
+
+function unscoped(problem: string): Unclaimed {
+  return tokenError('unscoped', problem)
+}
+
+const USE_RUN =
+  ' Acquire a lease and send its token, or start the program with "fencing-proxy run", which does both.'
+
+const TOO_LONG = unscoped(`A scope is longer than ${MAX_SCOPE_BYTES} bytes. Use shorter names.`)
+const TWO_SPELLINGS = unscoped(
+  'Fencing-Token-Scope lists one scope in two spellings. List it once.',
+)
+const ONCE = unscoped('This route takes each token once, so a write can have only one scope.')

@@ -1,0 +1,42 @@
+import type { Barrier } from '../fence/barrier.ts'
+import type { Fence } from '../fence/fence.ts'
+import type { MarkLookup } from '../fence/mark-lookup.ts'
+import type { OpenWrites } from '../fence/open-writes.ts'
+import type { ScopeRenames } from '../fence/scope-renames.ts'
+import type { Seals } from '../fence/seal.ts'
+import type { SettleTime } from '../fence/settle-time.ts'
+import type { Clients } from '../../http/client.ts'
+import type { WriteEvent } from './write-event.ts'
+import type { OpenObserved } from './open-observed.ts'
+import type { ProxyEvents } from './events.ts'
+import type { Request } from './request.ts'
+import type { ProxySettings } from './settings.ts'
+import type { Unfenced } from './unfenced.ts'
+import type { SpoolSpace } from './upstream/spool.ts'
+
+/** The components that decide whether a write may pass. */
+export interface Fencing {
+  readonly fence: Fence
+  readonly barrier: Barrier
+  readonly openWrites: OpenWrites
+  readonly renames: ScopeRenames
+  readonly settleTime: SettleTime
+  readonly clients: Clients
+  /** Undefined if leases are off. */
+  readonly seals: Seals | undefined
+  readonly markOf: MarkLookup
+  /** Whether another replica names the scopes of this route differently. */
+  readonly isDisputed: (route: string) => boolean
+  /** Whether admitted writes may still be sent. Undefined if no other replica shares the store. */
+  readonly mayContinue: (() => boolean) | undefined
+}
+
+export interface WriteDependencies extends Fencing {
+  readonly currentSettings: () => ProxySettings
+  readonly unfenced: Unfenced
+  readonly openObserved: OpenObserved
+  readonly spoolSpace: SpoolSpace
+  readonly events: ProxyEvents
+  /** Sends the proxy's own response to a write, if it gets one. A second call changes nothing. */
+  readonly respond: (request: Request, event: WriteEvent) => void
+}

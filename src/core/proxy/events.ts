@@ -1,0 +1,76 @@
+/**
+ * What the request path tells its observer: the metrics, the log, the history, the records and the trace. The observer
+ * decides nothing and sends no response. `settings` is always the snapshot that planned the request.
+ */
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
+import type { Outcome } from '../../base/outcome.ts'
+import type { Write } from '../fence/write.ts'
+import type { ParseError, Unparsed } from '../../http/parse-error.ts'
+import type { Problem, ResponseDetails } from '../../http/problems.ts'
+import type { Unenforced, WriteEvent } from './write-event.ts'
+import type { Plan } from './plan.ts'
+import type { RefusalReport } from './refusal.ts'
+import type { Request } from './request.ts'
+import type { ProxySettings } from './settings.ts'
+
+export interface ProxyEvents extends RequestEvents, WriteEvents {
+  stopping(): void
+  /** A request has failed because of an unexpected error. */
+  failed(error: unknown): void
+}
+
+interface RequestEvents {
+  begin(req: IncomingMessage): void
+  identified(req: IncomingMessage, requestId: string): void
+  /** The request was for the `lease` service, or was `answered` by the proxy, as `OPTIONS *` is. */
+  served(req: IncomingMessage, result: 'lease' | 'answered'): void
+  /** The request was refused before it reached the fence. */
+  rejected(req: IncomingMessage, problem: Problem, details: ResponseDetails): void
+  /** An exchange with the upstream has ended. `began` is a `performance.now()` time. */
+  exchanged(
+    request: Request,
+    settings: ProxySettings,
+    route: string,
+    began: number,
+    outcome: Outcome,
+  ): void
+  readEnded(request: Request): void
+  end(req: IncomingMessage, res: ServerResponse): void
+}
+
+interface WriteEvents {
+  /** A write begins to wait. The returned function is called when the wait is over. */
+  waiting(req: IncomingMessage, write: Write, where: 'commit' | 'barrier'): () => void
+  inFlight(write: Write, change: 1 | -1): void
+  /** A part of the response has arrived. Its end may never come, or come only after a crash of the proxy. */
+  stillOpen(request: Request, upstreamMs: number): void
+  unenforced(request: Request, settings: ProxySettings, unenforced: Unenforced): void
+  /** An observed write is still open, and a newer owner's write has begun. */
+  overlapped(request: Request, settings: ProxySettings, write: Write): void
+  /** Every write ends here, whatever its mode and result are. `refusal` is what its client was told, if any. */
+  writeEnded(
+    request: Request,
+    settings: ProxySettings,
+    plan: Plan,
+    event: WriteEvent,
+    refusal: RefusalReport | undefined,
+  ): void
+}
+
+/** Input that the proxy never handles as a request. */
+export interface ListenerEvents {
+  handshakeFailed(socket: Duplex, error: NodeJS.ErrnoException): void
+  /** `response.status` is undefined if the client gets none. */
+  headUnparsed(
+    socket: Socket,
+    refusal: Unparsed,
+    error: ParseError,
+    response: { requestId: string; status: number | undefined },
+  ): void
+  bodyUnparsed(socket: Socket, refusal: Unparsed): void
+  /** Follows `bodyUnparsed`, if the request had no response yet. */
+  requestBroken(req: IncomingMessage, refusal: Unparsed): void
+  pipelineTooLong(req: IncomingMessage, refusal: Unparsed): void
+}

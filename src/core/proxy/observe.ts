@@ -1,0 +1,114 @@
+/** A write on routes with `mode: observe`. It is forwarded at once, and the fence's decision is only reported. */
+import { observe, type Parts, type Rejected } from '../fence/admission.ts'
+import type { TokenRejection } from '../fence/seal.ts'
+import { forwarded, type Forwarded } from './write-event.ts'
+import { authorize } from './authorize.ts'
+import type { WriteDependencies } from './dependencies.ts'
+import { holdOf } from './hold.ts'
+import type { Observed } from './open-observed.ts'
+import { unfencedTraffic, type Compare } from './plan.ts'
+import type { Request } from './request.ts'
+import type { ProxySettings } from './settings.ts'
+import { partsOf, verifyThen } from './verify.ts'
+
+type Decided = Exclude<Forwarded['decision'], 'read'>
+
+export async function observeWrite(
+  deps: WriteDependencies,
+  settings: ProxySettings,
+  request: Request,
+  plan: Compare,
+): Promise<Forwarded | undefined> {
+  const { fence, events, unfenced, openObserved } = deps
+  const { path, claims, rules, route } = plan
+  const traffic = unfencedTraffic(request)
+  const unauthorized = authorize(settings, deps.clients, request, claims)
+  if (unauthorized !== undefined) {
+    const { result, claim } = unauthorized
+    const info = { route: route.label, scope: claim.scope }
+    return unfenced.forward(request, settings, {
+      kind: 'forward',
+      rules,
+      info,
+      result,
+      path,
+      traffic,
+    })
+  }
+
+  const parts = partsOf(plan, deps.clients, request)
+  const [write] = parts
+  const pending = decide(deps, settings, request, plan, parts)
+  const isAccepted = Promise.resolve(pending).then((decision) => decision === 'accepted')
+  const open = parts.map((part) => ({ write: part, request, isAccepted }))
+  const older = open.flatMap((observed) => openObserved.add(observed))
+  const overlaps = reportOverlaps(deps, settings, isAccepted, older)
+
+  const known = pending instanceof Promise || pending === 'skipped' ? undefined : pending
+  const { outcome, upstreamMs } = await unfenced
+    .write(request, settings, write.route, path, {
+      traffic,
+      write,
+      result: known,
+      progress: events,
+    })
+    .finally(() => open.forEach((observed) => openObserved.delete(observed)))
+  const endedAs = (decision: Decided) =>
+    forwarded('observed', route.label, write, decision, outcome, upstreamMs)
+  // The client must not wait for the store. Its error response is the same for every decision.
+  if (outcome.kind !== 'responded') deps.respond(request, endedAs('skipped'))
+  const [decision] = await Promise.all([pending, overlaps])
+  if (decision === 'accepted' && outcome.kind === 'unsent') await fence.giveBack(write)
+  return endedAs(decision)
+}
+
+/** What enforcing would do with the write. Returns a promise only if it needs the store. */
+function decide(
+  deps: WriteDependencies,
+  settings: ProxySettings,
+  request: Request,
+  plan: Compare,
+  parts: Parts,
+): Decided | Promise<Decided> {
+  const { fence, events } = deps
+  const { claims, route, path } = plan
+  const conclude = (rejected: Rejected | Rejected<TokenRejection> | 'skipped' | undefined) => {
+    if (rejected === 'skipped') return rejected
+    if (rejected === undefined || rejected.reason.verdict === 'left') return 'accepted'
+    const { write, reason } = rejected
+    const decision = rejected.reason.verdict
+    events.unenforced(request, settings, {
+      kind: 'observed',
+      route: write.route,
+      write,
+      decision,
+      explanation: 'highest' in reason ? reason : undefined,
+    })
+    return decision
+  }
+  // Enforcing would record nothing now. Other replicas may enforce the marks that the write would raise.
+  const hold = holdOf(deps, plan)
+  if (hold !== undefined) {
+    const isRefused = hold.whenReleased === undefined
+    return conclude(isRefused ? { write: parts[0], reason: { verdict: hold.refusal } } : 'skipped')
+  }
+  const decided = verifyThen(deps, settings.config, claims, parts, () => observe(fence, parts))
+  if (!(decided instanceof Promise)) return conclude(decided)
+  settings.routes.checkLooseNames(route, path)
+  return decided.then(conclude)
+}
+
+/** Enforcing would have held the newer write back. If either would be refused, that is reported instead. */
+async function reportOverlaps(
+  { events }: WriteDependencies,
+  settings: ProxySettings,
+  isNewerAccepted: Promise<boolean>,
+  older: readonly Observed[],
+): Promise<void> {
+  if (!(await isNewerAccepted)) return
+  for (const observed of older) {
+    if (!(await observed.isAccepted) || observed.write.isOverlapped) continue
+    observed.write.isOverlapped = true
+    events.overlapped(observed.request, settings, observed.write)
+  }
+}

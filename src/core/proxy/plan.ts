@@ -1,0 +1,188 @@
+/**
+ * Decides what happens to a request, from its head and the settings alone. Later steps follow the plan, and cannot
+ * see the routes' settings.
+ */
+import type { WriteInfo } from '../../base/sender.ts'
+import type { SettleRule } from '../../base/settle.ts'
+import { READS, type Config } from '../../config/config.ts'
+import { settleRuleOf } from '../../config/settle.ts'
+import type { RequestHeaders } from '../../http/headers.ts'
+import type { Refusal } from '../../http/problems.ts'
+import { LeasableScopes } from '../routing/leasable.ts'
+import { unmatchedMode } from '../routing/modes.ts'
+import { methodOverride } from '../routing/overrides.ts'
+import type { Covered, Resolution, RouteRef, Routes } from '../routing/route.ts'
+import { combineRules, onlyObserves, readRules, type Rules } from '../routing/rules.ts'
+import type { CompiledRoute } from '../routing/scope.ts'
+import { claimsOf, type Claims } from './claims.ts'
+import type { TokenHeader } from './token-header.ts'
+import type { Traffic } from './upstream/traffic.ts'
+
+export type Plan = Refuse | Forward | Compare
+
+export interface Refuse {
+  readonly kind: 'refuse'
+  /** Undefined without a route. */
+  readonly rules: Rules | undefined
+  readonly info: WriteInfo
+  readonly result: Refusal
+  readonly detail: string
+}
+
+/** The request skips the fence. */
+export interface Forward {
+  readonly kind: 'forward'
+  readonly rules: Rules | undefined
+  /** Undefined for a read, which no route covers. */
+  readonly info: WriteInfo | undefined
+  /** For a write that the settings let pass: why it would be refused. */
+  readonly result: Refusal | undefined
+  /** A setting with the value `pass` covers this write, so enforcing would forward it too. */
+  readonly isExempt?: boolean
+  /** The target to forward. */
+  readonly path: string
+  readonly traffic: Traffic
+  /** See `Outgoing.isSafe`. */
+  readonly isSafe?: boolean
+}
+
+const REPEATABLE: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS'])
+
+/** The fence compares the tokens. With `observe`, its decision is only reported. */
+export interface Compare {
+  readonly kind: 'fence' | 'observe'
+  readonly rules: Rules
+  readonly path: string
+  readonly claims: Claims
+  /** The route of the target. */
+  readonly route: RouteRef
+  /** The labels of all its routes. */
+  readonly labels: readonly string[]
+}
+
+export interface RequestHead {
+  readonly method: string
+  /** As received, one character per byte. */
+  readonly target: string
+  readonly headers: RequestHeaders
+  /** An upgrade is a write, whatever its method is. */
+  readonly isUpgrade: boolean
+}
+
+/** For requests that have no route. */
+export const UNROUTED: WriteInfo = { route: 'none' }
+
+export class Planner {
+  readonly #config: Config
+  readonly #routes: Routes
+  readonly #tokenHeader: TokenHeader
+  readonly #scopes = new LeasableScopes(() => this.#routes)
+  readonly #rules = new Map<CompiledRoute, Rules>()
+
+  constructor(config: Config, routes: Routes, tokenHeader: TokenHeader) {
+    this.#config = config
+    this.#routes = routes
+    this.#tokenHeader = tokenHeader
+  }
+
+  plan(head: RequestHead): Plan {
+    const resolution = this.resolve(head)
+    if (resolution.kind === 'write') return this.#planWrite(head, resolution)
+    const route = this.#routes.routeOf(resolution)
+    const rules = route && this.#rulesOf(route)
+    const info = route === undefined ? UNROUTED : { route: route.label }
+    switch (resolution.kind) {
+      case 'read':
+      case 'pass': {
+        const { kind, path } = resolution
+        const passed = kind === 'pass' ? info : undefined
+        const isSafe =
+          kind === 'read' &&
+          REPEATABLE.has(head.method) &&
+          methodOverride(path, head.headers) === undefined
+        return {
+          kind: 'forward',
+          rules,
+          info: passed,
+          result: undefined,
+          isExempt: true,
+          path,
+          traffic: 'read',
+          isSafe,
+        }
+      }
+      case 'unmatched': {
+        const { detail, path } = resolution
+        const refusal = { kind: 'refuse', rules, info, result: 'unmatched', detail } as const
+        const mode = unmatchedMode(this.#config)
+        return mode === 'enforce' ? refusal : letPass(refusal, head, path, mode === 'pass')
+      }
+      case 'refused': {
+        const { result, detail, path } = resolution
+        const refusal = { kind: 'refuse', rules, info, result, detail } as const
+        const passes = path !== undefined && onlyObserves(rules?.mode, this.#routes.all)
+        return passes ? letPass(refusal, head, path, false) : refusal
+      }
+      default:
+        return resolution satisfies never
+    }
+  }
+
+  /** The routes and scopes on which `plan` builds. */
+  resolve({ method, target, headers, isUpgrade }: RequestHead): Resolution {
+    return isUpgrade
+      ? this.#routes.resolveUpgrade(target, headers)
+      : this.#routes.resolve(method, target, headers)
+  }
+
+  #planWrite(head: RequestHead, covered: Covered): Plan {
+    const { path, route, scope, destination } = covered
+    let rules = this.#rulesOf(route)
+    const labels = [route.label]
+    if (destination !== undefined) {
+      rules = combineRules(rules, this.#rulesOf(destination.route))
+      labels.push(destination.route.label)
+    }
+    const isObserved = onlyObserves(rules.mode, this.#routes.all)
+    const claims = claimsOf(this.#tokenHeader, head.headers, covered, rules, this.#scopes)
+    if (!('result' in claims)) {
+      return { kind: isObserved ? 'observe' : 'fence', rules, path, claims, route, labels }
+    }
+    const { result, detail, passes = false } = claims
+    const info = { route: route.label, scope }
+    const refusal = { kind: 'refuse', rules, info, result, detail } as const
+    return passes || isObserved ? letPass(refusal, head, path, passes) : refusal
+  }
+
+  #rulesOf(route: CompiledRoute): Rules {
+    let rules = this.#rules.get(route)
+    if (rules === undefined) this.#rules.set(route, (rules = readRules(this.#config, route.config)))
+    return rules
+  }
+}
+
+function letPass(
+  { rules, info, result }: Refuse,
+  head: RequestHead,
+  path: string,
+  isExempt: boolean,
+): Forward {
+  return { kind: 'forward', rules, info, result, isExempt, path, traffic: unfencedTraffic(head) }
+}
+
+/** The rule that the write's time is judged by. Undefined if it would not be fenced even when the proxy enforces. */
+export function settleRuleFor(plan: Plan, config: Config): SettleRule | undefined {
+  if (plan.kind === 'forward' && (plan.isExempt === true || plan.traffic === 'read'))
+    return undefined
+  return plan.rules?.settle ?? settleRuleOf(config)
+}
+
+/** A query or a subscription must not use up the connections of writes. It is still reported as a write. */
+export function unfencedTraffic({
+  method,
+  headers,
+}: Pick<RequestHead, 'method' | 'headers'>): Traffic {
+  // Some clients list this type beside others in every POST.
+  const subscribes = headers.all('accept').join().toLowerCase() === 'text/event-stream'
+  return subscribes || READS.has(method) ? 'read' : 'unfenced write'
+}

@@ -1,0 +1,240 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { WaitGroup } from '../../base/wait-group.ts'
+import { preflightHeaders } from '../../http/cors.ts'
+import type { Endpoint, EndpointReport } from '../../http/endpoint.ts'
+import { drop } from '../../http/net/drop.ts'
+import { STOPPING_HEADER, fail, type Problem, type ResponseDetails } from '../../http/problems.ts'
+import { refused, type WriteEvent } from './write-event.ts'
+import type { Fencing, WriteDependencies } from './dependencies.ts'
+import type { Upstream } from './forward.ts'
+import { observeWrite } from './observe.ts'
+import { OpenObserved } from './open-observed.ts'
+import { UNROUTED, type Plan } from './plan.ts'
+import type { ProxyEvents } from './events.ts'
+import { refusalOf, type RefusalReport } from './refusal.ts'
+import { respondToWrite } from './response.ts'
+import { isOptionsForProxy, readRequest, type Request } from './request.ts'
+import type { ProxySettings } from './settings.ts'
+import { Stop, type StopLimits } from './stop.ts'
+import { Unfenced } from './unfenced.ts'
+import { SpoolSpace } from './upstream/spool.ts'
+import { ReadAhead } from './upstream/upload.ts'
+import { handleWrite } from './write.ts'
+
+/**
+ * Validates each request on the data port and dispatches it: to one of the proxy's own endpoints, straight
+ * to the upstream, or through the fence (`write.ts`).
+ */
+export class Proxy {
+  readonly #settings: () => ProxySettings
+  readonly #endpoints: readonly Endpoint[]
+  readonly #events: ProxyEvents
+  readonly #unfenced: Unfenced
+  readonly #forWrites: WriteDependencies
+  readonly #readAhead = new ReadAhead()
+  readonly #requests = new WaitGroup()
+  /** The upstream connections of earlier snapshots that are still in use. */
+  readonly #retired = new Set<Upstream>()
+  #stop: Stop | undefined
+
+  constructor(
+    settings: () => ProxySettings,
+    fencing: Fencing,
+    endpoints: readonly Endpoint[],
+    events: ProxyEvents,
+  ) {
+    this.#settings = settings
+    this.#endpoints = endpoints
+    this.#events = events
+    this.#unfenced = new Unfenced(events)
+    this.#forWrites = {
+      ...fencing,
+      currentSettings: settings,
+      unfenced: this.#unfenced,
+      openObserved: new OpenObserved(),
+      spoolSpace: new SpoolSpace(settings().config.data),
+      events,
+      respond: (request, event) => void this.#respond(request, event),
+    }
+  }
+
+  /**
+   * Handles a request to its end. `upgradeHead` holds the bytes after the head of an upgrade; it is
+   * undefined for other requests. Never rejects.
+   */
+  async handle(req: IncomingMessage, res: ServerResponse, upgradeHead?: Buffer): Promise<void> {
+    this.#requests.add()
+    try {
+      // Node forgets the client's identity when the connection closes.
+      this.#forWrites.clients.peerOf(req.socket)
+      // Pipelined requests are handled one after the other, because they may depend on each other.
+      if (res.socket === null && !(await isNext(req, res))) return
+      this.#events.begin(req)
+      this.#settings().cors?.inspect(req, res)
+      const request = readRequest(req, res, upgradeHead, this.#readAhead)
+      this.#events.identified(req, 'problem' in request ? request.details.requestId : request.id)
+      if ('problem' in request) this.#reject(req, res, request.problem, request.details)
+      else await this.#dispatch(request)
+    } catch (error) {
+      this.#events.failed(error)
+      drop(req.socket)
+    } finally {
+      this.#events.end(req, res)
+      this.#requests.done()
+    }
+  }
+
+  /** Retires a replaced snapshot. Its connections close when the requests that use them have ended. */
+  async retire({ upstream }: ProxySettings): Promise<void> {
+    this.#unfenced.limitNewlyFenced(this.#settings())
+    this.#retired.add(upstream)
+    await upstream.requests.whenIdle()
+    await upstream.close()
+    this.#retired.delete(upstream)
+  }
+
+  /** From now on, the returned stop decides which new requests for the upstream are refused. */
+  stop(limits: StopLimits | undefined): Stop {
+    this.#events.stopping()
+    this.#stop = new Stop(() => this.#upstreams, limits)
+    return this.#stop
+  }
+
+  /** Refuses the requests that wait for their body, or for a connection to the upstream. */
+  refuseUnsent(): void {
+    for (const upstream of this.#upstreams)
+      for (const exchange of upstream.openExchanges()) exchange.stopIfUnsent()
+  }
+
+  /** From now on, a request is refused if its turn comes before its client has sent the whole body. */
+  refuseUploads(): void {
+    for (const upstream of this.#upstreams) upstream.refuseUploads()
+  }
+
+  /** Like `whenIdle`, but without the requests to the proxy's own endpoints. */
+  async whenUpstreamIdle(): Promise<void> {
+    await Promise.all(this.#upstreams.map(({ requests }) => requests.whenIdle()))
+  }
+
+  /** Resolves when no request is in progress. */
+  whenIdle(): Promise<void> {
+    return this.#requests.whenIdle()
+  }
+
+  /** Whether any request has an upstream connection. */
+  get usesUpstream(): boolean {
+    return this.#upstreams.some((upstream) => upstream.isInUse)
+  }
+
+  /** Aborts all exchanges, and closes every upstream connection. */
+  async close(): Promise<void> {
+    await Promise.all(this.#upstreams.map((upstream) => upstream.close()))
+  }
+
+  get #upstreams(): readonly Upstream[] {
+    return [...this.#retired, this.#settings().upstream]
+  }
+
+  async #dispatch(request: Request): Promise<void> {
+    const endpoint = this.#endpoints.find((each) => each.covers(request))
+    const preflight = preflightHeaders(request.res, endpoint !== undefined)
+    if (preflight !== undefined || isOptionsForProxy(request)) {
+      const stopping = this.#stop === undefined ? [] : STOPPING_HEADER
+      request.res.writeHead(204, ['X-Request-Id', request.id, ...stopping, ...(preflight ?? [])])
+      request.res.end()
+      this.#events.served(request.req, 'answered')
+      return
+    }
+    if (endpoint !== undefined) return endpoint.handle(request, this.#forEndpoint(request))
+    for (;;) {
+      const settings = this.#settings()
+      const plan = settings.planner.plan(request)
+      settings.upstream.requests.add()
+      try {
+        const event = await this.#follow(request, settings, plan)
+        if (event === 'replan') continue
+        if (event === undefined) return
+        const refusal = this.#respond(request, event)
+        this.#events.writeEnded(request, settings, plan, event, refusal)
+        return
+      } finally {
+        settings.upstream.requests.done()
+      }
+    }
+  }
+
+  /** Yields the end of a write, and undefined for a read. */
+  #follow(
+    request: Request,
+    settings: ProxySettings,
+    plan: Plan,
+  ): WriteEvent | Promise<WriteEvent | 'replan' | undefined> | undefined {
+    request.rules = plan.rules
+    const admitted = this.#stop?.admits(request, isWrite(plan), hasToken(request, settings)) ?? true
+    if (admitted instanceof Promise)
+      return admitted.then((mayGoOn) => (mayGoOn ? 'replan' : this.#refuseForStop(request, plan)))
+    if (!admitted) return this.#refuseForStop(request, plan)
+    switch (plan.kind) {
+      case 'refuse':
+        return refused(plan.info.route, plan.info, plan.result, plan)
+      case 'forward':
+        return this.#unfenced.forward(request, settings, plan)
+      case 'observe':
+        return observeWrite(this.#forWrites, settings, request, plan)
+      case 'fence':
+        return handleWrite(this.#forWrites, settings, request, plan)
+      default:
+        return plan satisfies never
+    }
+  }
+
+  /** Sends the proxy's own response to a write, such as the 409 for a stale token. */
+  #respond(request: Request, event: WriteEvent): RefusalReport | undefined {
+    const refusal = refusalOf(request, event)
+    const { legacy } = this.#settings().config
+    respondToWrite(request, event, refusal, legacy, this.#stop !== undefined)
+    return refusal
+  }
+
+  /** Refuses a request before the fence. */
+  #reject(
+    req: IncomingMessage,
+    res: ServerResponse,
+    problem: Problem,
+    details: ResponseDetails,
+  ): void {
+    fail(req, res, problem, details)
+    this.#events.rejected(req, problem, details)
+  }
+
+  #forEndpoint({ req, res, id }: Request): EndpointReport {
+    return {
+      count: (result) => this.#events.served(req, result),
+      reject: (problem) => this.#reject(req, res, problem, { requestId: id }),
+    }
+  }
+
+  #refuseForStop({ req, res, id, upload }: Request, plan: Plan): WriteEvent | undefined {
+    res.shouldKeepAlive = false
+    if (isWrite(plan)) return refused(UNROUTED.route, UNROUTED, 'unavailable')
+    upload?.destroy()
+    this.#reject(req, res, 'stopping', { requestId: id })
+    return undefined
+  }
+}
+
+function hasToken({ headers }: Request, { config }: ProxySettings): boolean {
+  return headers.has(config.token.header.toLowerCase())
+}
+
+function isWrite(plan: Plan): boolean {
+  return plan.kind !== 'forward' || plan.info !== undefined
+}
+
+/** Resolves when all earlier responses on the connection are written; to false if it closes first. */
+function isNext(req: IncomingMessage, res: ServerResponse): Promise<boolean> {
+  return new Promise((resolve) => {
+    res.once('socket', () => resolve(true))
+    req.once('close', () => resolve(false))
+  })
+}

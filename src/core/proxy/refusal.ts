@@ -1,0 +1,99 @@
+/** What the response, the log and the history say about a refusal, and in which scopes of the write. Pure. */
+import { formatDuration } from '../../base/duration.ts'
+import type { WriteInfo } from '../../base/sender.ts'
+import { isOvertaken } from '../fence/admission.ts'
+import { BELOW_FLOOR, REFUSALS, type Refusal, type RefusalEntry } from '../../http/problems.ts'
+import {
+  failureOf,
+  type Explanation,
+  type Forwarded,
+  type Refused,
+  type WriteEvent,
+} from './write-event.ts'
+import type { Request } from './request.ts'
+
+export interface RefusalReport extends Explanation {
+  readonly result: Refusal
+  /** The parts of the write that have caused it. */
+  readonly causes: readonly WriteInfo[]
+  /** Replaces the event `write_refused`. */
+  readonly event?: 'barrier_timeout' | undefined
+  /** These two replace those in `REFUSALS`. */
+  readonly title?: string | undefined
+  readonly status?: number | undefined
+}
+
+/** Undefined if the client gets no refusal. */
+export function refusalOf(request: Request, event: WriteEvent): RefusalReport | undefined {
+  if (event.kind === 'left') return undefined
+  if (event.kind === 'refused')
+    return describeRefusal(event.write, event.result, event.explanation, event.cause)
+  const { outcome, write } = event
+  if (outcome.kind === 'responded' || event.decision === 'read') return undefined
+  const result = failureOf(outcome)
+  if (result === 'left') return undefined
+  const causes = causesOf(write, result)
+  if (outcome.kind === 'unsent') {
+    const detail = result === 'busy' ? (outcome.detail ?? NO_CONNECTION) : undefined
+    return { result, causes, detail }
+  }
+  if (result !== 'unknown') return { result, causes }
+  const isSpent = event.kind === 'fenced' && write.once === true
+  if (outcome.why === 'timeout')
+    return { result, causes, status: 504, detail: timeoutDetail(request, event, isSpent) }
+  const status = outcome.why === 'client-timeout' ? 408 : undefined
+  return { result, causes, status, detail: isSpent ? UNKNOWN_ONCE : undefined }
+}
+
+export function describeRefusal(
+  write: WriteInfo,
+  result: Refusal,
+  explanation: Explanation | undefined,
+  cause?: Refused['cause'],
+): RefusalReport {
+  const causes = causesOf(write, result)
+  const isBelowFloor = result === 'stale' && causes[0]?.isBelowFloor === true
+  return {
+    result,
+    causes,
+    event: cause === 'barrier_timeout' ? cause : undefined,
+    detail: cause === 'guarantee_check_failed' ? OUT_OF_ORDER : explanation?.detail,
+    highest: explanation?.highest,
+    hint: explanation?.hint,
+    ...(isBelowFloor && BELOW_FLOOR),
+  }
+}
+
+function causesOf(write: WriteInfo, result: Refusal): readonly WriteInfo[] {
+  const { causedBy }: RefusalEntry = REFUSALS[result]
+  if (write.parts === undefined || causedBy === 'token') return [write]
+  return causedBy === 'takeover' ? write.parts.filter(isOvertaken) : write.parts
+}
+
+/** For the log, if a write has outlasted `responseTimeout`. */
+export function timeoutMessage(request: Request, event: Forwarded): string {
+  return `a write has outlasted upstream.responseTimeout; it may still land, and ${describeWait(request, event)}; ${TIMEOUT_REMEDY}`
+}
+
+function timeoutDetail(request: Request, event: Forwarded, isSpent: boolean): string {
+  const retry = isSpent ? SPENT : 'A retry with the same token can run beside it.'
+  return `The API has not responded within upstream.responseTimeout. The write may still land, and ${describeWait(request, event)}. ${retry} If the API needs this long, the operator must ${TIMEOUT_REMEDY}.`
+}
+
+function describeWait({ rules }: Request, { kind }: Forwarded): string {
+  return kind === 'fenced' && rules !== undefined
+    ? `newer owners wait only ${formatDuration(rules.settle.afterEndMs)} more for it`
+    : 'nobody waits for it, because it is not fenced'
+}
+
+const TIMEOUT_REMEDY = 'raise upstream.responseTimeout, or set settle above the longest write'
+
+const SPENT =
+  'This route takes each token once, and this one is spent: find out whether the write was applied, and if not, send it with a new token.'
+
+const UNKNOWN_ONCE = `The write was sent at least in part, and no complete response arrived. It may or may not have been applied. ${SPENT}`
+
+const NO_CONNECTION = 'No connection to the upstream was free in time. Nothing was sent. Try again.'
+
+const OUT_OF_ORDER =
+  'The proxy could not confirm that this write is in order, because of a bug that its operator should report. Nothing was forwarded. Try again.'

@@ -1,0 +1,106 @@
+/** Validates the head of a request. */
+import { randomUUID } from 'node:crypto'
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
+import type { Sender } from '../../base/sender.ts'
+import { checkHead, type Framing } from '../../http/framing.ts'
+import { RequestHeaders } from '../../http/headers.ts'
+import type { Problem, ResponseDetails } from '../../http/problems.ts'
+import type { Rules } from '../routing/rules.ts'
+import type { RequestHead } from './plan.ts'
+import { uploadOf, type ReadAhead, type Upload } from './upstream/upload.ts'
+
+/** Of a client's X-Request-Id. */
+export const MAX_ID_LENGTH = 128
+
+/** A valid request, with what every step needs to know about it. */
+export interface Request extends RequestHead {
+  readonly req: IncomingMessage
+  readonly res: ServerResponse
+  readonly id: string
+  readonly framing: Framing
+  /** The body, if it is streamed. */
+  readonly upload: Upload | undefined
+  /** For an upgrade: the client's socket, and the bytes that followed the request head. */
+  readonly upgrade: { readonly socket: Socket; readonly head: Buffer } | undefined
+  /** The request has not waited yet. See `onDisconnect`. */
+  isNew: boolean
+  /** Those of its plan, once it has one. */
+  rules: Rules | undefined
+  /** Set by `describeSender`. */
+  sender: Sender | undefined
+}
+
+interface Invalid {
+  readonly problem: Problem
+  readonly details: ResponseDetails
+}
+
+/** `upgradeHead` holds the bytes after the head of an upgrade; it is undefined for other requests. */
+export function readRequest(
+  req: IncomingMessage,
+  res: ServerResponse,
+  upgradeHead: Buffer | undefined,
+  readAhead: ReadAhead,
+): Request | Invalid {
+  const { method = '', url = '' } = req
+  const headers = new RequestHeaders(req.rawHeaders)
+  const id = requestId(headers)
+  const framing = checkHead(req.httpVersion, url, headers)
+  if (framing.kind === 'refused') {
+    res.shouldKeepAlive = false
+    return { problem: framing.problem, details: { requestId: id, detail: framing.detail } }
+  }
+  const upgrade = upgradeHead && { socket: req.socket, head: upgradeHead }
+  if (upgrade !== undefined && framing.kind !== 'none') {
+    // The body would be taken for the first bytes of the new protocol.
+    const detail = 'An upgrade must not have a body.'
+    return { problem: 'bad-request', details: { requestId: id, detail } }
+  }
+  const problem = unsupported(method, headers)
+  if (problem !== undefined) return { problem, details: { requestId: id } }
+  const upload = uploadOf(req, framing, readAhead)
+  const isUpgrade = upgrade !== undefined
+  return {
+    req,
+    res,
+    id,
+    method,
+    target: url,
+    headers,
+    isUpgrade,
+    framing,
+    upload,
+    upgrade,
+    isNew: true,
+    rules: undefined,
+    sender: undefined,
+  }
+}
+
+/** The final recipient responds to such an OPTIONS, for the whole server (RFC 9110, 7.6.2 and 9.3.7). */
+export function isOptionsForProxy({ req, method, headers }: Request): boolean {
+  return method === 'OPTIONS' && (req.url === '*' || isLastHop(headers))
+}
+
+function unsupported(method: string, headers: RequestHeaders): Problem | undefined {
+  const expected = headers.all('expect')
+  if (expected.length > 1 || expected.some((value) => value.toLowerCase() !== '100-continue')) {
+    return 'expectation-failed'
+  }
+  if (method === 'CONNECT') return 'connect-refused'
+  return method === 'TRACE' && isLastHop(headers) ? 'trace-refused' : undefined
+}
+
+function isLastHop(headers: RequestHeaders): boolean {
+  return headers.all('max-forwards')[0] === '0'
+}
+
+/** The client's request id if it is usable, else a new one. */
+function requestId(headers: RequestHeaders): string {
+  const ids = headers.all('x-request-id')
+  const [id = ''] = ids
+  return ids.length === 1 && id.length <= MAX_ID_LENGTH && /^[\x21-\x7e]+$/.test(id)
+    ? id
+    : randomUUID()
+}

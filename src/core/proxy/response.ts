@@ -1,0 +1,66 @@
+/** Responds to a request, unless the upstream has. */
+import { LEGACY_HINTS, type Legacy } from '../../base/legacy.ts'
+import type { Outcome } from '../../base/outcome.ts'
+import { REFUSALS, fail, failSentRead, refuse } from '../../http/problems.ts'
+import type { WriteEvent } from './write-event.ts'
+import type { Request } from './request.ts'
+import type { RefusalReport } from './refusal.ts'
+
+/** A second call changes nothing. */
+export function respondToWrite(
+  request: Request,
+  event: WriteEvent,
+  refusal: RefusalReport | undefined,
+  legacy: readonly Legacy[],
+  isStopping: boolean,
+): void {
+  const { req, res, id, rules, upload } = request
+  if (refusal === undefined) {
+    if (event.result === 'read') respondToRead(request, event.outcome)
+    else if (event.result === 'left') {
+      upload?.destroy()
+      // The client may have only half-closed it.
+      req.socket.destroy()
+    }
+    return
+  }
+  const { result, causes, title, detail, status, highest, hint } = refusal
+  const { scope, token, overtakenBy } = causes[0] ?? event.write
+  const isConflict = REFUSALS[result].status === 409
+  const showsMark = legacy.includes('marks-in-errors')
+  // Discards the buffered body. `refuse` handles the unread rest.
+  upload?.destroy()
+  refuse(req, res, result, {
+    requestId: id,
+    scope,
+    scopes: event.write.parts && causes.flatMap((part) => part.scope ?? []),
+    token,
+    title,
+    detail,
+    status: status ?? (isConflict ? rules?.staleStatus : undefined),
+    highest: showsMark ? (highest ?? (isConflict ? overtakenBy : undefined)) : undefined,
+    hint: isConflict && !showsMark ? LEGACY_HINTS['marks-in-errors'] : hint,
+    isStopping,
+  })
+}
+
+export function respondToRead({ req, res, id }: Request, outcome: Outcome): void {
+  if (outcome.kind === 'responded') return
+  if (outcome.why === 'left') req.socket.destroy()
+  else if (outcome.why === 'stopping' && outcome.kind === 'unknown') failSentRead(req, res, id)
+  else {
+    const detail = outcome.why === 'busy' ? outcome.detail : undefined
+    fail(req, res, READ_PROBLEMS[outcome.why], { requestId: id, detail })
+  }
+}
+
+const READ_PROBLEMS = {
+  unreachable: 'read-unreachable',
+  busy: 'read-busy',
+  overtaken: 'read-failed',
+  reset: 'read-failed',
+  timeout: 'read-timeout',
+  'client-timeout': 'client-timeout',
+  stopping: 'stopping',
+  unavailable: 'read-failed',
+} as const

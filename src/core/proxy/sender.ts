@@ -1,0 +1,13 @@
+import type { Sender } from '../../base/sender.ts'
+import type { Clients } from '../../http/client.ts'
+import { readablePath } from '../../http/target.ts'
+import type { Request } from './request.ts'
+
+/** For the log, the history and the records. It is expensive (see `Clients.of`), so the request keeps it. */
+export function describeSender(clients: Clients, request: Request): Sender {
+  if (request.sender !== undefined) return request.sender
+  const { req, id, method, target } = request
+  const { remote, client, traceId } = clients.of(req)
+  request.sender = { requestId: id, method, path: readablePath(target), remote, client, traceId }
+  return request.sender
+}

@@ -1,0 +1,41 @@
+import { DenseSet, type Indexed } from '../../../base/dense-set.ts'
+
+/** Something that waits for a limited time. */
+export interface Waiting extends Indexed {
+  /**
+   * Times out if the deadline has passed. Returns the next deadline. A time in the past requests
+   * another check at once.
+   */
+  check(now: number): number
+}
+
+/**
+ * One timer for all exchanges, set to the earliest deadline. Activity does not reschedule the timer.
+ * It then fires early, which costs one check of each exchange.
+ */
+export class Deadlines<Watched extends Waiting> extends DenseSet<Watched> {
+  #nextCheckAt = Infinity
+  #timer: NodeJS.Timeout | undefined
+
+  /** Schedules a check no later than `end`. */
+  checkBy(end: number): void {
+    if (this.#nextCheckAt <= end) return
+    this.#nextCheckAt = end
+    clearTimeout(this.#timer)
+    // A timer may fire up to a millisecond early. The connections keep the process alive.
+    this.#timer = setTimeout(this.#check, end - performance.now() + 1).unref()
+  }
+
+  readonly #check = (): void => {
+    this.#nextCheckAt = Infinity
+    const now = performance.now()
+    let again = false
+    for (const watched of this.all) {
+      const end = watched.check(now)
+      if (end > now) this.checkBy(end)
+      else again = true
+    }
+    // After the process was paused, timers fire before it reads what has arrived meanwhile.
+    if (again) setImmediate(this.#check)
+  }
+}

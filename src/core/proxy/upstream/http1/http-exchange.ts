@@ -1,0 +1,419 @@
+import type { EndedBy, Facts } from '../../../../base/outcome.ts'
+import { READS } from '../../../../config/config.ts'
+import { onDisconnect } from '../../../../http/disconnect.ts'
+import type { Deadlines, Waiting } from '../deadlines.ts'
+import type { Exchange, ForwardSettings, OpenRead, Outgoing } from '../exchange.ts'
+import { readKindOf } from '../read-kind.ts'
+import { readGrpcStatuses } from '../response.ts'
+import { isShareable } from '../reuse.ts'
+import { TRAFFIC, type Traffic } from '../traffic.ts'
+import { explainTlsRejection } from '../unreachable.ts'
+import {
+  abandonHandshake,
+  continuesHandshake,
+  hasChallenge,
+  watchAfterChallenge,
+} from './challenge.ts'
+import type { Borrower, Connection, Pool } from './connection.ts'
+import type { Received, ResponseHead } from './parser.ts'
+import { TOO_MANY_PINS, type Pins } from './pins.ts'
+import { RequestWriter } from './request-writer.ts'
+import { ResponseWriter } from './response-writer.ts'
+import { Timeouts } from './timeouts.ts'
+import type { WriterEvents } from './writer-events.ts'
+
+/**
+ * An exchange passes through its phases in this order, and can end in any of them. The only step back is from
+ * `connected` to `borrowing`, when a read is repeated.
+ */
+type Phase =
+  /** It waits for the client's body, or for the first bytes of that. */
+  | 'collecting'
+  /** It waits for a connection. */
+  | 'borrowing'
+  /** It sends the request and receives the response. The two can overlap. */
+  | 'connected'
+  /** The client has the whole response, and the upload continues. See `challenge.ts`. */
+  | 'sending-rest'
+  /** It has reported its facts. */
+  | 'over'
+
+/** Whether the connection may carry another exchange. The head of the response decides that. */
+type Reuse = 'no' | 'yes' | 'after-upload'
+
+/** See `Forwarder.refuseUploads`. */
+interface StopState {
+  readonly refusesUploads: boolean
+}
+
+/**
+ * One request and its response. It holds the phase and the connection, and decides how the exchange ends.
+ * `RequestWriter` takes the request from the client to the upstream, and `ResponseWriter` takes the response back.
+ */
+export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
+  readonly ended: Promise<Facts>
+  index = 0
+  needsNew = false
+  readonly #outgoing: Outgoing
+  readonly #treatment: (typeof TRAFFIC)[Traffic]
+  readonly #settings: ForwardSettings
+  readonly #deadlines: Deadlines<HttpExchange>
+  readonly #stop: StopState
+  readonly #timeouts: Timeouts
+  readonly #request: RequestWriter
+  readonly #response: ResponseWriter
+  #phase: Phase = 'collecting'
+  #reuse: Reuse = 'no'
+  #resolve: ((facts: Facts) => void) | undefined
+  #pool: Pool | undefined
+  #connection: Connection | undefined
+  /** Stops watching the client's socket for a disconnect. */
+  #stopWatching: (() => void) | undefined
+
+  constructor(
+    outgoing: Outgoing,
+    settings: ForwardSettings,
+    deadlines: Deadlines<HttpExchange>,
+    stop: StopState,
+  ) {
+    this.#outgoing = outgoing
+    this.#treatment = TRAFFIC[outgoing.traffic]
+    this.#settings = settings
+    this.#deadlines = deadlines
+    this.#stop = stop
+    this.#timeouts = new Timeouts(settings, settings[this.#treatment.timeout], deadlines)
+    this.#request = new RequestWriter(outgoing, this.#timeouts, this)
+    this.#response = new ResponseWriter(outgoing, this.#timeouts, this)
+    this.ended = new Promise((resolve) => (this.#resolve = resolve))
+    deadlines.add(this)
+  }
+
+  get isOver(): boolean {
+    return this.#phase === 'over'
+  }
+
+  get req(): Outgoing['req'] {
+    return this.#outgoing.req
+  }
+
+  get connection(): Connection | undefined {
+    return this.#connection
+  }
+
+  // Collecting.
+
+  /** Sends the request over a pinned or a shared connection. */
+  begin(shared: Pool, pins: Pins): void {
+    const { req, res } = this.#outgoing
+    if (req.socket.destroyed) {
+      this.abortFor('left')
+      return
+    }
+    const pin = pins.of(this.#outgoing, this.#settings)
+    if (pin === 'full') {
+      this.#finish({ sent: 'nothing', endedBy: 'busy', detail: TOO_MANY_PINS })
+      return
+    }
+    this.#pool = pin ?? shared
+    res.on('close', this.#onClientClose)
+    this.#request.collect()
+  }
+
+  ready(): void {
+    if (this.#phase === 'collecting') this.#borrow()
+  }
+
+  // Borrowing.
+
+  #borrow(): void {
+    this.#phase = 'borrowing'
+    this.#timeouts.await('connection')
+    this.#pool?.request(this)
+  }
+
+  /** If the client disconnects before a connection is free, nothing must be sent. */
+  wait(): void {
+    if (this.#stopWatching !== undefined) return
+    const { req, upload } = this.#outgoing
+    if (upload !== undefined) upload.waits = true
+    this.#stopWatching = onDisconnect(req.socket, () => {
+      if (this.#pool?.isOpening === true && this.#request.mayHalfClose) return
+      if (this.#phase === 'borrowing') this.abortFor('left')
+    })
+  }
+
+  take(connection: Connection): boolean {
+    if (this.#stop.refusesUploads && this.#request.isArriving) this.abortFor('stopping')
+    if (!this.#request.maySend()) return false
+    this.#stopWatching?.()
+    this.#phase = 'connected'
+    this.#connection = connection
+    connection.begin(this)
+    // Some servers send a body after a HEAD, so a shared connection closes.
+    const closes = (this.isForHead || this.#settings.keepAliveMs === 0) && !this.#isPinned
+    this.#request.write(connection, closes, this.#settings.url)
+    this.#watchReader(true)
+    return true
+  }
+
+  get isForHead(): boolean {
+    return this.#outgoing.req.method === 'HEAD'
+  }
+
+  get #isPinned(): boolean {
+    return this.#pool?.isPinned === true
+  }
+
+  // Connected, or sending the rest.
+
+  uploaded(): void {
+    this.#response.resetPausedMs()
+    this.#timeouts.processPausedMs = 0
+    if (this.#phase === 'sending-rest') this.#complete(true)
+    else this.#watchReader(true)
+  }
+
+  receive(received: Received): void {
+    if (this.#phase === 'sending-rest') throw new Error('the upstream did not read the request')
+    this.#timeouts.received()
+    const { heads, isComplete, keepsAlive } = received
+    const head = heads.at(-1)
+    if (head !== undefined && head.status >= 200 && (keepsAlive || !isComplete))
+      this.#reuse = this.#planReuse(head)
+    const needsUpload = this.#reuse === 'after-upload'
+    this.#response.write(received, this.#request.sent !== 'all' && !needsUpload)
+    if (!isComplete && head !== undefined) this.#watchReader(false)
+    if (!isComplete) this.#reportProgress()
+    if (!isComplete || this.#response.head === undefined || this.isOver) return
+    if (keepsAlive && needsUpload && this.#request.sent === 'part') {
+      this.#phase = 'sending-rest'
+      this.#stopWatching = watchAfterChallenge(this.#outgoing, this.#onClientClose)
+    } else this.#complete(this.#isSent, keepsAlive)
+  }
+
+  #reportProgress(): void {
+    const { request, progress } = this.#outgoing
+    if (progress === undefined || request === undefined || this.#request.sent !== 'all') return
+    progress.stillOpen(request, this.#upstreamMs ?? 0)
+  }
+
+  #planReuse(head: ResponseHead): Reuse {
+    if (!this.#isPinned) return this.#isSent && isShareable(this.#outgoing, head) ? 'yes' : 'no'
+    const isEarly = this.#request.sent === 'part'
+    return isEarly && continuesHandshake(this.#outgoing, head) ? 'after-upload' : 'yes'
+  }
+
+  /** Whether all of the request has left this process. */
+  get #isSent(): boolean {
+    return this.#request.sent === 'all' && this.#connection?.hasUndelivered === false
+  }
+
+  get isRefused(): boolean {
+    const status = this.#response.head?.status ?? 0
+    return status >= 400 && status < 500 && this.#request.hasBody
+  }
+
+  /** Node does not report a FIN as a disconnect, and nothing else would end a quiet read. See `onDisconnect`. */
+  #watchReader(isNew: boolean): void {
+    if (this.#treatment.outlivesClient || this.#request.sent !== 'all') return
+    this.#stopWatching?.()
+    this.#stopWatching = onDisconnect(
+      this.#outgoing.req.socket,
+      () => this.#timeouts.abandon(),
+      isNew,
+    )
+  }
+
+  // In any phase: a failed connection, a takeover, a stop, a client disconnect or a timeout.
+
+  fail(cause: Error): void {
+    if (this.isOver) return
+    if (this.#phase === 'sending-rest') this.#complete(false)
+    else if (this.#mayRepeat) this.#repeat()
+    else {
+      const hasResponse = this.#response.head !== undefined
+      const refusal = hasResponse ? undefined : explainTlsRejection(cause, this.#settings)
+      // If the upstream's TLS has refused the connection, its HTTP server has read nothing.
+      const sent = refusal === undefined ? this.#request.sent : 'nothing'
+      const { lastSentAt } = this.#request
+      this.#finish({ sent, lastSentAt, endedBy: 'upstream', cause: refusal ?? cause })
+    }
+  }
+
+  /** Whether a read has met an idle connection that the upstream was closing (RFC 9112, 9.3.1). */
+  get #mayRepeat(): boolean {
+    const isStale = this.#connection?.mayBeStale === true && !this.#isPinned
+    return isStale && this.#outgoing.isSafe === true && !this.#request.hasBody
+  }
+
+  /** This happens only once, because a new connection is not stale. */
+  #repeat(): void {
+    this.#stopWatching?.()
+    this.#stopWatching = undefined
+    this.#connection = undefined
+    this.#request.sent = 'nothing'
+    this.needsNew = true
+    this.#borrow()
+  }
+
+  overtake(): void {
+    if (this.isOver) return
+    const { sent, isBuffered } = this.#request
+    const finishes = this.#outgoing.onTakeover === 'finish' || isBuffered
+    if (sent === 'nothing' || (sent === 'part' && !finishes)) {
+      this.abortFor('overtaken')
+      return
+    }
+    this.#timeouts.limit()
+    this.#response.keepUpOrDiscard()
+    this.#response.resume()
+  }
+
+  abort(): void {
+    this.abortFor('unavailable')
+  }
+
+  stopIfUnsent(): void {
+    if (this.#phase === 'collecting' || this.#phase === 'borrowing') this.abortFor('stopping')
+  }
+
+  /** Undefined if a stop has to wait for it. A POST that counts as a read may be a write, until it has a response. */
+  asOpenRead(): OpenRead | undefined {
+    const { head, progressAt } = this.#response
+    const { stopMayEnd } = this.#treatment
+    const isRead = stopMayEnd === 'always' && READS.has(this.#outgoing.req.method ?? '')
+    if (stopMayEnd === 'never' || (head === undefined && !isRead)) return undefined
+    return {
+      kind: head === undefined ? 'unknown' : readKindOf(head),
+      // A slow client can take many seconds to empty the socket's buffer.
+      progressAt: this.#timeouts.awaited === 'client-read' ? performance.now() : progressAt,
+      stop: () => this.abortFor('stopping'),
+    }
+  }
+
+  readonly #onClientClose = (): void => {
+    if (this.isOver) return
+    const { sent, isBuffered } = this.#request
+    const needsClient = sent === 'nothing' || (sent === 'part' && !isBuffered)
+    // The upstream is carrying out the write. The exchange continues without the client.
+    if (this.#treatment.outlivesClient && !needsClient) this.#response.discard()
+    else this.abortFor('left')
+  }
+
+  get endsBy(): number {
+    return this.#timeouts.endsBy
+  }
+
+  get silentSince(): number | undefined {
+    const { awaited, lastActivityAt } = this.#timeouts
+    return awaited === 'upstream' && this.#response.head === undefined ? lastActivityAt : undefined
+  }
+
+  check(now: number): number {
+    const expiry = this.#timeouts.expiry(now)
+    switch (expiry) {
+      case undefined:
+        break
+      case 'connection':
+        this.abortFor(
+          this.#pool?.isOpening ? 'timeout' : 'busy',
+          new Error('no connection in time'),
+        )
+        break
+      case 'client-body': {
+        const { stall } = this.#request
+        if (stall !== undefined) this.#request.bufferFailed(stall)
+        else this.abortFor(this.#isOvertakenUpload ? 'overtaken' : 'client-timeout')
+        break
+      }
+      case 'client-read':
+        this.#response.discard()
+        break
+      case 'upstream':
+        this.abortFor(this.#timeouts.isAbandoned ? 'left' : 'timeout')
+        break
+      case 'limit':
+        this.abortFor(this.#isOvertakenUpload ? 'overtaken' : 'timeout')
+        break
+      default:
+        expiry satisfies never
+    }
+    return this.isOver ? Infinity : this.#timeouts.endsBy
+  }
+
+  /** With `onTakeover: finish` or `buffer`. If it fails, its client should learn of the newer owner, and not retry. */
+  get #isOvertakenUpload(): boolean {
+    return this.#request.sent === 'part' && this.#timeouts.isLimited && !this.#response.isDiscarding
+  }
+
+  // The end.
+
+  /** See `Facts`. */
+  get #upstreamMs(): number | undefined {
+    const { sent, lastSentAt } = this.#request
+    const needsClient = sent === 'part' && this.#timeouts.awaited !== 'upstream'
+    if (lastSentAt === undefined || needsClient) return undefined
+    const now = performance.now()
+    const pausedMs = this.#response.pausedMs(now) + this.#timeouts.processPausedMs
+    return Math.max(0, Math.ceil(now - lastSentAt - pausedMs))
+  }
+
+  /** Ends the exchange after a complete response. */
+  #complete(isSent: boolean, keepsAlive = true): void {
+    const { lastSentAt } = this.#request
+    const { head, trailers } = this.#response
+    this.#finish({
+      sent: isSent ? 'all' : 'part',
+      lastSentAt,
+      upstreamMs: this.#upstreamMs,
+      status: head?.status,
+      hasChallenge: !isSent && head && hasChallenge(head),
+      grpcStatuses: head && readGrpcStatuses(head, trailers),
+      endedBy: 'upstream',
+    })
+    if (!isSent) {
+      // The exchange is over, so the upstream must not get more of this request.
+      this.#connection?.drop()
+      if (this.#reuse === 'after-upload') abandonHandshake(this.#outgoing)
+    } else if (keepsAlive && this.#reuse !== 'no') this.#connection?.release()
+    else this.#connection?.close()
+  }
+
+  abortFor(endedBy: EndedBy, cause?: Error, detail?: string): void {
+    const { sent, lastSentAt } = this.#request
+    switch (this.#phase) {
+      case 'collecting':
+      case 'borrowing': {
+        // A read that waits to be repeated has left once, so a stop must not call it unsent.
+        const hasLeft = this.needsNew && endedBy === 'stopping'
+        this.#finish({ sent: hasLeft ? 'all' : sent, lastSentAt, endedBy, cause, detail })
+        this.#pool?.cancel(this)
+        break
+      }
+      case 'connected': {
+        const hasWaited = endedBy === 'timeout' || endedBy === 'unavailable'
+        const upstreamMs = hasWaited ? this.#upstreamMs : undefined
+        this.#finish({ sent, lastSentAt, upstreamMs, endedBy, cause, detail })
+        if (this.#treatment.outlivesClient) this.#connection?.drop()
+        else this.#connection?.close()
+        break
+      }
+      case 'sending-rest':
+        this.#complete(false)
+        break
+      case 'over':
+        break
+      default:
+        this.#phase satisfies never
+    }
+  }
+
+  #finish(facts: Facts): void {
+    this.#phase = 'over'
+    this.#deadlines.delete(this)
+    this.#request.stop()
+    this.#stopWatching?.()
+    if (facts.status === undefined && this.#outgoing.res.headersSent) this.#response.resetClient()
+    this.#resolve?.(facts)
+  }
+}

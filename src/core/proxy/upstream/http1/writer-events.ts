@@ -1,0 +1,15 @@
+import type { EndedBy } from '../../../../base/outcome.ts'
+import type { Connection } from './connection.ts'
+
+/** An exchange, as its `RequestWriter` and `ResponseWriter` see it. */
+export interface WriterEvents {
+  readonly isOver: boolean
+  /** Undefined while the exchange has none. */
+  readonly connection: Connection | undefined
+  /** The request needs a connection, because its first bytes can be sent. */
+  ready(): void
+  /** The end of an upload was handed to the connection. */
+  uploaded(): void
+  /** Ends the exchange, unless it is over. */
+  abortFor(endedBy: EndedBy, cause?: Error, detail?: string): void
+}

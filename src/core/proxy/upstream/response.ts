@@ -1,0 +1,114 @@
+import { STATUS_CODES, type ServerResponse } from 'node:http'
+import { addedCorsHeaders } from '../../../http/cors.ts'
+import { endToEnd, listItems, namesOf } from '../../../http/headers.ts'
+import { valuesOf, type ResponseHead } from './http1/parser.ts'
+import type { Outgoing } from './exchange.ts'
+
+/**
+ * Passes the upstream's response heads and trailers to the client. Their strings are latin1, one
+ * character for each byte. Node treats a head as UTF-8 in three cases, which this file avoids.
+ */
+
+/** Begins the response. `bytes` is the length of the body, if all of it has arrived. */
+export function passHead(outgoing: Outgoing, head: ResponseHead, bytes = 0): void {
+  const { res, responseHeaders, locations } = outgoing
+  const { status, phrase, names } = head
+  const passed = responseHeaders.concat(forwardedHeaders(res, head))
+  locations?.map(outgoing, head, passed)
+  if (names.includes('content-length')) {
+    // Node decodes a Content-Disposition that follows the length.
+    if (names.includes('content-disposition')) moveLengthToEnd(passed)
+  } else if (names.includes('trailer') && canSendChunks(res, status)) {
+    for (const value of valuesOf('trailer', head)) passed.push('Trailer', value)
+  } else if (bytes > 0) {
+    // Otherwise Node would send it in chunks.
+    passed.push('Content-Length', bytes.toString())
+  }
+  res.sendDate = false
+  // Node writes a head with Expect at once, in the socket's default encoding.
+  const socket = names.includes('expect') ? res.socket : null
+  socket?.setDefaultEncoding('latin1')
+  res.writeHead(status, plainPhrase(status, phrase), passed)
+  socket?.setDefaultEncoding('utf8')
+}
+
+/** Call this before the response ends. Node leaves the trailers out unless it sends chunks. */
+export function passTrailers(res: ServerResponse, trailers: readonly string[]): void {
+  const passed = endToEnd(trailers, namesOf(trailers), isOursOrLength)
+  const pairs: [string, string][] = []
+  for (let i = 0; i + 1 < passed.length; i += 2) {
+    pairs.push([passed[i] as string, passed[i + 1] as string])
+  }
+  res.addTrailers(pairs)
+}
+
+function moveLengthToEnd(headers: string[]): void {
+  const at = namesOf(headers).indexOf('content-length')
+  if (at !== -1) headers.push(...headers.splice(2 * at, 2))
+}
+
+/** Node throws if any other response announces trailers. */
+function canSendChunks({ req }: ServerResponse, status: number): boolean {
+  return req.httpVersion === '1.1' && req.method !== 'HEAD' && status !== 204 && status !== 304
+}
+
+/**
+ * The upstream's reason phrase, or the standard one if that has control characters. With those, Node
+ * would throw instead of writing the response.
+ */
+function plainPhrase(status: number, phrase: string): string {
+  return PLAIN_PHRASE.test(phrase) ? phrase : (STATUS_CODES[status] ?? '')
+}
+
+const PLAIN_PHRASE = /^[\t\x20-\x7e\x80-\xff]*$/
+
+/** The headers that the client gets. */
+function forwardedHeaders(res: ServerResponse, head: ResponseHead): string[] {
+  const { status, headers, names } = head
+  const passed = endToEnd(headers, names, status === 204 ? isOursOrLength : isProxyHeader)
+  passed.push(...addedCorsHeaders(res, names))
+  const protocols = status === 426 ? valuesOf('upgrade', head) : []
+  if (protocols.length > 0) {
+    // A 426 has to name the protocols (RFC 9110, 15.5.22), and Connection has to name that header.
+    const connection = res.shouldKeepAlive ? 'Upgrade' : 'close, Upgrade'
+    passed.push('Upgrade', protocols.join(', '), 'Connection', connection)
+  }
+  return passed
+}
+
+/**
+ * Forwards an interim response (RFC 9110, 15.2), such as 103 Early Hints. Drops it if the client
+ * reads too slowly to benefit.
+ */
+export function passInterim(outgoing: Outgoing, interim: ResponseHead): void {
+  const { res, locations } = outgoing
+  const { status, phrase, headers, names } = interim
+  const { socket } = res
+  if (socket === null || res.headersSent || socket.writableNeedDrain) return
+  const passed = endToEnd(headers, names, isOursOrLength)
+  // A 104 has the URL of a resumable upload.
+  locations?.map(outgoing, interim, passed)
+  let head = `HTTP/1.1 ${status} ${plainPhrase(status, phrase)}\r\n`
+  for (let i = 0; i + 1 < passed.length; i += 2) head += `${passed[i]}: ${passed[i + 1]}\r\n`
+  socket.write(`${head}\r\n`, 'latin1')
+}
+
+/** See `Facts.grpcStatuses`. */
+export function readGrpcStatuses(
+  head: ResponseHead,
+  trailers: readonly string[] | undefined,
+): number[] | undefined {
+  if (trailers === undefined && !head.names.includes('grpc-status')) return undefined
+  const headers = head.headers.concat(trailers ?? [])
+  return listItems(valuesOf('grpc-status', { headers, names: namesOf(headers) })).map(Number)
+}
+
+/** Whether only the proxy may set this header. */
+export function isProxyHeader(name: string): boolean {
+  return name === 'x-request-id' || name.startsWith('fencing-')
+}
+
+/** A 1xx or 204 must not have a Content-Length (RFC 9110, 8.6). Forwarding one could confuse the client. */
+function isOursOrLength(name: string): boolean {
+  return name === 'content-length' || isProxyHeader(name)
+}

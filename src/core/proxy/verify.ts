@@ -1,0 +1,76 @@
+/** The checks that every token of a write must pass before any mark rises. */
+import type { Token } from '../../base/token.ts'
+import type { Config } from '../../config/config.ts'
+import { whenAll, type Parts, type Rejected } from '../fence/admission.ts'
+import type { MarkLookup } from '../fence/mark-lookup.ts'
+import type { Seals, TokenRejection } from '../fence/seal.ts'
+import { Write } from '../fence/write.ts'
+import type { Clients } from '../../http/client.ts'
+import type { Claims } from './claims.ts'
+import type { Compare } from './plan.ts'
+import { describeSender } from './sender.ts'
+import type { Request } from './request.ts'
+
+type Verified = Rejected<TokenRejection> | undefined
+
+interface Verifier {
+  readonly seals: Seals | undefined
+  readonly markOf: MarkLookup
+  /** Whether the session is valid. Undefined if no other replica shares the store. */
+  readonly mayContinue: (() => boolean) | undefined
+}
+
+/** The request's write in each of its scopes. */
+export function partsOf({ claims, rules }: Compare, clients: Clients, request: Request): Parts {
+  const sender = () => describeSender(clients, request)
+  const once = rules.repeat === 'once'
+  return claims.map(({ scope, token, route }) => new Write(scope, token, route, once, sender)) as [
+    Write,
+    ...Write[],
+  ]
+}
+
+/** Calls `compare` only if every token has passed `verify`. Returns a promise only if one of the two has to wait. */
+export function verifyThen<T>(
+  verifier: Verifier,
+  config: Config,
+  claims: Claims,
+  parts: Parts,
+  compare: () => T | Promise<T>,
+): Verified | T | Promise<Verified | T> {
+  const rejected = verify(verifier, config, claims, parts)
+  if (rejected instanceof Promise) return rejected.then<Verified | T>((found) => found ?? compare())
+  return rejected ?? compare()
+}
+
+/**
+ * With leases on, checks the seals. Otherwise a stale owner could send its successor's number. `parts`
+ * are the writes of `claims`, in the same order. Returns a promise only if it needs the store.
+ */
+function verify(
+  { seals, markOf, mayContinue }: Verifier,
+  { legacy }: Config,
+  claims: Claims,
+  parts: Parts,
+): Verified | Promise<Verified> {
+  if (seals === undefined) return undefined
+  const checks = claims.map((claim) =>
+    claim.seal === undefined && legacy.includes('bare-tokens')
+      ? undefined
+      : seals.verifyToken(claim.scope, claim),
+  )
+  if (checks.every((check) => check === undefined)) return undefined
+  return whenAll(checks, (reasons): Verified | Promise<Verified> => {
+    for (const [i, write] of parts.entries()) {
+      const reason = reasons[i]
+      if (reason === undefined) continue
+      if (reason.verdict !== 'unissued') return { write, reason }
+      // Without a session, this replica may have missed a new sealing key.
+      if (mayContinue?.() === false) return { write, reason: { verdict: 'unavailable' } }
+      const withMark = (highest: Token | undefined) => ({ write, reason: { ...reason, highest } })
+      const mark = markOf(write.scope)
+      return mark instanceof Promise ? mark.then(withMark) : withMark(mark)
+    }
+    return undefined
+  })
+}

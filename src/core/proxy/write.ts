@@ -1,0 +1,150 @@
+/**
+ * A fenced write. `handleWrite` has every step, in order.
+ *
+ * Steps return a promise only if they have to wait. An owner's ordinary write is compared, admitted and
+ * sent in one turn of the event loop.
+ */
+import { outcomeOf, type Facts } from '../../base/outcome.ts'
+import { settleMsAfter } from '../../base/settle.ts'
+import { Admission } from '../fence/admission.ts'
+import { onDisconnect } from '../../http/disconnect.ts'
+import { forwarded, left, refused, type WriteEvent } from './write-event.ts'
+import { authorize } from './authorize.ts'
+import type { WriteDependencies } from './dependencies.ts'
+import { holdOf } from './hold.ts'
+import type { Compare } from './plan.ts'
+import type { Request } from './request.ts'
+import type { ProxySettings } from './settings.ts'
+import { withBuffer } from './upstream/buffered-upload.ts'
+import { partsOf, verifyThen } from './verify.ts'
+
+/** Resolves to what has become of the write, or to `replan` if a reload may have changed its plan. */
+export async function handleWrite(
+  deps: WriteDependencies,
+  settings: ProxySettings,
+  request: Request,
+  plan: Compare,
+): Promise<WriteEvent | 'replan'> {
+  const { fence, barrier, openWrites, events, mayContinue } = deps
+  const { path, claims, rules, labels } = plan
+  const route = plan.route.label
+
+  // 1. Check that the client may send these tokens.
+  const unauthorized = authorize(settings, deps.clients, request, claims)
+  if (unauthorized !== undefined) {
+    const { scope, token } = unauthorized.claim
+    return refused(route, { route, scope, token }, unauthorized.result, unauthorized)
+  }
+  const parts = partsOf(plan, deps.clients, request)
+  const admission = new Admission(fence, barrier, parts, {
+    routes: labels,
+    settle: rules.settle,
+    currentSettle: () => deps.currentSettings().planner.plan(request).rules?.settle,
+  })
+  // In reports, the first part stands for the request.
+  const write = parts[0]
+
+  // 2. After a change of the settings, go on only if they are safe to use, here and at the other replicas.
+  const hold = holdOf(deps, plan)
+  if (hold !== undefined) {
+    const released = hold.whenReleased?.()
+    const isReleased = released && (await wait(deps, request, admission, 'barrier', released))
+    if (write.left) return left(route, write, 'barrier')
+    return isReleased === true ? 'replan' : refused(route, write, hold.refusal, hold)
+  }
+
+  openWrites.add(admission)
+  let settleMs = 0
+  try {
+    // 3. Verify all tokens, then compare each with its mark. A newer one is admitted only when it is on disk.
+    let rejected = verifyThen(deps, settings.config, claims, parts, () => admission.decide())
+    if (rejected instanceof Promise) {
+      settings.routes.checkLooseNames(plan.route, path)
+      rejected = await wait(deps, request, admission, 'commit', rejected)
+    }
+    if (rejected !== undefined) {
+      const { write: part, reason } = rejected
+      if (reason.verdict === 'left') return left(route, part, 'commit')
+      return refused(route, part, reason.verdict, 'highest' in reason ? reason : undefined)
+    }
+
+    // 4. Wait at the barrier until older writes have ended, in every scope.
+    let turn = admission.turn()
+    if (turn instanceof Promise) turn = await wait(deps, request, admission, 'barrier', turn)
+    if (turn !== 'go') {
+      await fence.giveBack(write)
+      if (turn === 'left') return left(route, write, 'barrier')
+      return refused(route, write, turn, undefined, turn === 'busy' ? 'barrier_timeout' : undefined)
+    }
+
+    // 5. Forward once, unless a mark has risen since the barrier opened. With `buffer`, the exchange first
+    //    receives the body. Until it has sent a byte, a takeover ends it at once. Just before that byte, the
+    //    last check confirms that the write is in order.
+    let facts = admission.isOvertaken ? OVERTAKEN : FAILED
+    const sentAt = performance.now()
+    events.inFlight(write, 1)
+    try {
+      if (facts !== OVERTAKEN) {
+        const exchange = settings.upstream.send(request, path, {
+          traffic: 'fenced write',
+          write,
+          result: 'accepted',
+          mayContinue,
+          lastCheck: admission,
+          progress: events,
+          upload: withBuffer(request, rules.buffer, deps.spoolSpace, settings.config),
+        })
+        admission.send(exchange, sentAt)
+        facts = await exchange.ended
+      }
+    } finally {
+      // 6. Leave the barrier. Newer owners keep waiting if the upstream may still be working.
+      settleMs = settleMsAfter(facts, admission.settle, performance.now())
+      admission.end(settleMs)
+      events.inFlight(write, -1)
+    }
+    const outcome = outcomeOf(facts)
+    if (facts !== OVERTAKEN) events.exchanged(request, settings, write.route, sentAt, outcome)
+    if (facts.sent === 'nothing') await fence.giveBack(write)
+    if (admission.outOfOrder !== undefined)
+      return refused(
+        route,
+        admission.outOfOrder,
+        'unavailable',
+        undefined,
+        'guarantee_check_failed',
+      )
+    return forwarded('fenced', route, write, 'accepted', outcome, facts.upstreamMs)
+  } finally {
+    openWrites.end(admission, settleMs)
+  }
+}
+
+const OVERTAKEN: Facts = { sent: 'nothing', endedBy: 'overtaken' }
+
+/** If the transport throws, anything may have been sent. */
+const FAILED: Facts = { sent: 'part', endedBy: 'upstream' }
+
+/** Awaits a step, and watches the client meanwhile. If it disconnects, the write is never sent. */
+async function wait<T>(
+  { events }: WriteDependencies,
+  request: Request,
+  admission: Admission,
+  where: 'commit' | 'barrier',
+  step: Promise<T>,
+): Promise<T> {
+  const { req, res, upload } = request
+  const abandon = () => admission.abandon()
+  res.once('close', abandon)
+  const stopWatching = onDisconnect(req.socket, abandon, request.isNew)
+  request.isNew = false
+  if (upload !== undefined) upload.waits = true
+  const endWait = events.waiting(req, admission.parts[0], where)
+  try {
+    return await step
+  } finally {
+    endWait()
+    res.off('close', abandon)
+    stopWatching()
+  }
+}

@@ -1,0 +1,84 @@
+/**
+ * With `allow: ['.']`, a path segment loses its final dot, as `{host}` always does. A declared or leased scope keeps it, and
+ * so does a value from the query, from a header, or before a suffix such as `.json`. One resource would have two scopes.
+ *
+ * The dotted spelling is refused. It is not renamed, because stored marks and replicas of 0.2.0 use it as a name of
+ * its own. Pure.
+ */
+import { foldCase } from '../../http/target.ts'
+import {
+  extractValues,
+  indexTemplates,
+  makeScope,
+  valueParts,
+  type Template,
+  type ValuePart,
+} from './invert.ts'
+import type { CompiledRoute } from './scope.ts'
+import type { TemplateIndex } from './template-index.ts'
+
+export class FinalDots {
+  /** The templates that drop a dot. Undefined if there are none. */
+  readonly #templates: TemplateIndex<Template> | undefined
+
+  constructor(routes: readonly CompiledRoute[]) {
+    const templates = routes.filter(dropsSomeDot).map((route) => ({ route }))
+    this.#templates = templates.length === 0 ? undefined : indexTemplates(templates)
+  }
+
+  /** The name that some route gives to `scope` by dropping a dot; usually undefined. `maker` has made `scope`. */
+  undotted(scope: string, maker?: CompiledRoute): string | undefined {
+    if (this.#templates === undefined || !scope.includes('.')) return undefined
+    const text = scope.normalize('NFC')
+    for (const template of this.#templates.candidates(text)) {
+      const name = template.route === maker ? undefined : dropDots(template, text)
+      if (name !== undefined) return name
+    }
+    return undefined
+  }
+}
+
+export function dropsSomeDot(route: CompiledRoute): boolean {
+  return route.scope.some((part) => part.kind !== 'text' && dropsDot(part, route))
+}
+
+export function dropsDot(part: ValuePart, { allow, shape }: CompiledRoute): boolean {
+  if (part.kind !== 'name') return part.kind === 'host'
+  // If more segments follow a `{name**}`, `matchUnusual` refuses the dot.
+  const isCertain = shape.long === -1 || shape.long === shape.wanted.length - 1
+  return allow.has('.') && isCertain && (part.name.around?.after ?? '') === ''
+}
+
+const AT_END = /(?<=[^./])\.$/
+const AT_EACH_END = /(?<=[^./])\.(?=\/|$)/g
+
+function dropDots(template: Template, text: string): string | undefined {
+  const { route } = template
+  const values = mayEndValue(route, text) ? extractValues(template, text) : undefined
+  if (values === undefined) return undefined
+  const dropped = valueParts(route).map((part, i) => {
+    const value = values[i] as string
+    const isLong = part.kind === 'name' && part.name.index === route.shape.long
+    return dropsDot(part, route) ? value.replace(isLong ? AT_EACH_END : AT_END, '') : value
+  })
+  if (dropped.every((value, i) => value === values[i])) return undefined
+  const scope = makeScope(route, dropped)?.scope
+  // A template may use one name twice, and `text` may have two values for it.
+  return scope !== undefined && outline(scope) === outline(text) ? scope : undefined
+}
+
+/** Whether a dot stands where a value can end. This spares most names with dots the slow expression. */
+function mayEndValue({ scope }: CompiledRoute, text: string): boolean {
+  if (text.endsWith('.') || text.includes('./')) return true
+  const folded = foldCase(text)
+  return scope.some((part) => part.kind === 'text' && folded.includes(`.${foldCase(part.text)}`))
+}
+
+function outline(scope: string): string {
+  return foldCase(scope.replaceAll('.', ''))
+}
+
+/** The reason for a refusal. */
+export function explainDot(scope: string, undotted: string): string {
+  return `Another route drops a final dot from the scope ${scope} and calls it ${undotted}. Leave the dot out.`
+}

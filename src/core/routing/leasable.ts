@@ -1,0 +1,139 @@
+/**
+ * Decides which scopes can be leased: those that a route can produce or declares. If one worker could lease
+ * `/jobs/17` and another `/jobs/17/`, both would hold "the" lease, and their tokens would never be
+ * compared.
+ *
+ * The check inverts a scope template. It extracts the values from the text and builds a request from
+ * them. The route must produce the same text for that request.
+ */
+import { RequestHeaders } from '../../http/headers.ts'
+import {
+  allowedNames,
+  declaredScope,
+  listPatterns,
+  meantDeclared,
+  segmentsOf,
+  type DeclaredPattern,
+} from './declared.ts'
+import { extractValues, indexTemplates, makeScope, type Made, type Template } from './invert.ts'
+import type { Routes } from './route.ts'
+import { MAX_SCOPE_BYTES, type CompiledRoute } from './scope.ts'
+import { ShapeIndex } from './shape-index.ts'
+import type { TemplateIndex } from './template-index.ts'
+
+export class LeasableScopes {
+  readonly #routes: () => Routes
+  #compiled: Indexes | undefined
+
+  constructor(routes: () => Routes) {
+    this.#routes = routes
+  }
+
+  /** Built on first use, because most writes do not need them. */
+  get #indexes(): Indexes {
+    const routes = this.#routes()
+    if (this.#compiled?.routes !== routes) {
+      const templates = indexTemplates(templatesOf(routes))
+      const patterns = routes.all.flatMap((route) =>
+        route.declared.items.map((one) => ({ ...one, route })),
+      )
+      this.#compiled = { routes, templates, declared: new ShapeIndex(patterns) }
+    }
+    return this.#compiled
+  }
+
+  /** The templates that may produce `text`. */
+  #candidates(text: string): Template[] {
+    return this.#indexes.templates.candidates(text.normalize('NFC'))
+  }
+
+  /** The scope `text`, in the Unicode form that writes use. Undefined if no route produces it. */
+  find(text: string): string | undefined {
+    if (this.undotted(text) !== undefined) return undefined
+    for (const template of this.#candidates(text)) {
+      const made = madeBy(template, text.normalize('NFC'))
+      if (made === undefined) continue
+      this.#routes().checkLooseNames(template.route, made.path)
+      return made.scope
+    }
+    return this.#isDeclared(text, () => true) ? text.normalize('NFC') : undefined
+  }
+
+  /** The name to use, if `text` is refused for a final dot. */
+  undotted(text: string): string | undefined {
+    return this.#routes().finalDots.undotted(text)
+  }
+
+  /** Whether a client can declare exactly this scope on a route whose label passes `test`. */
+  #isDeclared(text: string, test: (label: string) => boolean): boolean {
+    if (Buffer.byteLength(text) > MAX_SCOPE_BYTES) return false
+    const scope = text.normalize('NFC')
+    return this.#indexes.declared
+      .matching(segmentsOf(scope))
+      .some(({ route }) => test(route.label) && declaredScope(route.declared, scope) === scope)
+  }
+
+  /** Whether a route whose label passes `test` can produce the scope `text`. */
+  someRouteOf(text: string, test: (label: string) => boolean): boolean {
+    // Many routes can share a scope, so the cheap test comes first.
+    const makes = (template: Template) =>
+      test(template.route.label) && madeBy(template, text.normalize('NFC')) !== undefined
+    return this.#candidates(text).some(makes) || this.#isDeclared(text, test)
+  }
+
+  /** The error message for a scope that no route produces, with a suggestion. */
+  explain(text: string): string {
+    const meant = this.undotted(text) ?? this.meant(text)
+    const advice = meant === undefined ? '' : ` Ask for ${meant}.`
+    const { all } = this.#routes()
+    const made = all.flatMap(({ scope, config }) =>
+      scope.length === 0 ? [] : (config.scope ?? []),
+    )
+    const declared = all.flatMap(({ config }) => config.declare ?? [])
+    if (made.length > 0) {
+      const examples = ` The routes make scopes such as ${listPatterns([...made, ...declared])}.`
+      return `No write can have this scope.${meant === undefined ? examples : advice}`
+    }
+    if (declared.length > 0) return `No write can have this scope.${advice} ${allowedNames(all)}`
+    const name = PLAIN_NAME.test(text) ? text : 'NAME'
+    return `No write can have this scope, because no route fences. Start the proxy with --declare ${name}, or add a route.`
+  }
+
+  /** The scope that `text` may stand for: as a path, such as `/jobs/17/state`, or as a name with wrong slashes. */
+  meant(text: string): string | undefined {
+    const path = text
+      .replace(/^[a-z]+:\/\/[^/]*/i, '')
+      .split('/')
+      .filter((segment) => segment !== '')
+    const spellings = [path, path.map(encodeURIComponent)].map(
+      (segments) => `/${segments.join('/')}`,
+    )
+    for (const target of spellings) {
+      const resolution = this.#routes().resolveUpgrade(target, new RequestHeaders([]))
+      if (resolution.kind === 'write' && resolution.scope !== undefined) return resolution.scope
+    }
+    const name = path.join('/').normalize('NFC')
+    const scope = meantDeclared(this.#indexes.declared, name) ?? name
+    return this.find(this.undotted(scope) ?? scope)
+  }
+}
+
+/** A name that is its own pattern, and needs no quotes in a shell. */
+const PLAIN_NAME = /^\/?\w[\w-]{0,63}(?:\/[\w-]{1,63}){0,3}$/
+
+interface Indexes {
+  readonly routes: Routes
+  readonly templates: TemplateIndex<Template>
+  readonly declared: ShapeIndex<DeclaredPattern & { readonly route: CompiledRoute }>
+}
+
+function templatesOf({ all }: Routes): Template[] {
+  return all.filter(({ scope }) => scope.length > 0).map((route) => ({ route }))
+}
+
+/** A request with the values in `text`, and its scope; undefined if the scope is not `text`. */
+function madeBy(template: Template, text: string): Made | undefined {
+  const values = extractValues(template, text)
+  const made = values && makeScope(template.route, values)
+  return made?.scope.normalize('NFC') === text ? made : undefined
+}

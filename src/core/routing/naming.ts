@@ -1,0 +1,72 @@
+import { createHash } from 'node:crypto'
+import type { Route } from '../../config/config.ts'
+import { parsePath } from '../../config/pattern.ts'
+import { ShapeIndex } from './shape-index.ts'
+
+/**
+ * A digest of each route's scope naming rules, by route path. It includes earlier routes that may
+ * match the same requests, because changing one of those can give a write another scope.
+ *
+ * It also includes `leases`, which decides who issues tokens. A replica without leases would let any
+ * writer take over a leased scope. So would an older version that accepts unsealed tokens.
+ */
+export function namingOf(routes: readonly Route[], leases: boolean): Record<string, string> {
+  const entries = routes.map((route) => {
+    const shape = outlineOf(route.path)
+    const key = JSON.stringify([shape.wanted, shape.rest])
+    return { path: route.path, rules: JSON.stringify(rulesOf(route)), shape, key, digest: '' }
+  })
+  const index = new ShapeIndex(entries)
+  // Routes with one outline overlap the same others, so one pass up to the last of them gives all digests.
+  for (const last of new Map(entries.map((entry) => [entry.key, entry])).values()) {
+    // Other versions compute the same text: the JSON of [leases && 'sealed', [rules, rules, …]].
+    const hash = createHash('sha256')
+    let text = `[${JSON.stringify(leases && 'sealed')},[`
+    for (const entry of index.overlapping(last.shape.wanted, last.shape.rest)) {
+      text += entry.rules
+      if (entry.key === last.key) {
+        hash.update(text)
+        text = ''
+        entry.digest = hash.copy().update(']]').digest('base64url').slice(0, 12)
+      }
+      if (entry === last) break
+      text += ','
+    }
+  }
+  return Object.fromEntries(entries.map(({ path, digest }) => [path, digest]))
+}
+
+/**
+ * The digests that `routes` would have without the patterns that they declare after those of `before`. Such a pattern
+ * renames nothing, because the first pattern that fits spells the scope.
+ */
+export function namingWithoutNewPatterns(
+  routes: readonly Route[],
+  before: readonly Route[],
+  leases: boolean,
+): Record<string, string> {
+  const declared = new Map(before.map(({ path, declare }) => [path, declare]))
+  const narrowed = routes.map((route) => {
+    const old = declared.get(route.path)
+    const keepsAll = old?.every((pattern, i) => route.declare?.[i] === pattern) === true
+    return keepsAll ? { ...route, declare: old } : route
+  })
+  return namingOf(narrowed, leases)
+}
+
+function rulesOf({ path, methods, scope, segments, caseInsensitive, declare }: Route): unknown[] {
+  const rules = [path, methods, scope, segments, caseInsensitive]
+  // Without `declare`, the digest must equal that of versions which lack the key.
+  return declare === undefined ? rules : [...rules, declare]
+}
+
+/** A wider pattern: it ignores case, the text around names, and what follows a `{name**}`. */
+function outlineOf(path: string) {
+  const pattern = parsePath(path)
+  if ('error' in pattern) throw new Error(`path ${path}: ${pattern.error}`)
+  const long = pattern.segments.findIndex((segment) => segment.kind === 'name' && segment.many)
+  const wanted = pattern.segments
+    .slice(0, long === -1 ? undefined : long + 1)
+    .map((segment) => (segment.kind === 'literal' ? segment.text.toLowerCase() : undefined))
+  return { wanted, rest: pattern.rest || long !== -1, long: -1, caseInsensitive: false }
+}

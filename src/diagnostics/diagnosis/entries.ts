@@ -1,0 +1,81 @@
+/** What a history entry proves. The queries, the diagnosis and the table of `history` share these rules. */
+import type { HistoryEntry } from '../history/history.ts'
+
+/** The `result` of stale and unissued writes on a route that only observes. */
+export const OBSERVED = 'observed'
+
+/** Whether the entry says who had the lease of its token. In a manual change, the token is the next mark. */
+export function namesHolder({ event, token, holder }: HistoryEntry): boolean {
+  return LEASE_EVENTS.has(event) && token !== undefined && holder !== undefined
+}
+
+const LEASE_EVENTS: ReadonlySet<string> = new Set([
+  'lease_granted',
+  'lease_expired',
+  'lease_released',
+  'lease_abandoned',
+])
+
+/** Whether these are writes whose token was verified. Anybody can send the number of a holder's token. */
+export function hasVerifiedToken({ event, token, result }: HistoryEntry): boolean {
+  if (token === undefined) return false
+  // The other reasons also occur before the verification, or in spite of it on a route that only observes.
+  if (event === 'write_refused') return result === 'repeated'
+  // After a reload, a write may wait before its token is verified, and its client may give up there.
+  if (event === 'barrier_timeout') return result !== 'left'
+  return AFTER_VERIFICATION.has(event)
+}
+
+const AFTER_VERIFICATION: ReadonlySet<string> = new Set([
+  'write',
+  'stale_write',
+  'superseded',
+  'outcome_unknown',
+])
+
+/** Whether these writes were forwarded, although the fence objected or had no token to compare. */
+export function wasLetThrough({ event, result }: HistoryEntry): boolean {
+  return event === 'write_passed' || result === OBSERVED
+}
+
+/** Says when writes that were let through are refused. Some pass on an enforcing route too, if the settings ask for it. */
+export function wouldBeRefused({ result }: HistoryEntry): string {
+  const mayBeMeant = result === 'missing' || result === 'unscoped' || result === 'unmatched'
+  return `would be refused ${mayBeMeant ? 'by default' : 'in enforce mode'}`
+}
+
+/** Whether these observed writes were still open when a newer owner began to write. */
+export function isOverlapped({ event, result }: HistoryEntry): boolean {
+  return event === 'write' && result === 'overlapped'
+}
+
+/**
+ * A write that a takeover aborted after its first byte is recorded as `outcome_unknown` and as `superseded`. This
+ * leaves it only in the first, which gets the mark of the second.
+ */
+export function withoutDoubles(entries: readonly HistoryEntry[]): HistoryEntry[] {
+  const single = [...entries]
+  for (const [i, unknown] of entries.entries()) {
+    if (unknown.event !== 'outcome_unknown' || unknown.result !== 'overtaken') continue
+    const place = single.findIndex((other) => other.count > 0 && isTwin(unknown, other))
+    const twin = single[place]
+    if (twin === undefined) continue
+    single[place] = { ...twin, count: twin.count - unknown.count }
+    if (twin.mark !== undefined) single[i] = { ...unknown, mark: twin.mark }
+  }
+  return single.filter(({ count }) => count > 0)
+}
+
+const SAME_IN_TWINS = ['scope', 'token', 'remote', 'client', 'replica'] as const
+
+/** The clock may advance between the two records of one write. */
+const TWINS_WITHIN_MS = 1_000
+
+function isTwin(unknown: HistoryEntry, other: HistoryEntry): boolean {
+  return (
+    other.event === 'superseded' &&
+    SAME_IN_TWINS.every((key) => other[key] === unknown[key]) &&
+    Date.parse(other.at) <= Date.parse(unknown.at) + TWINS_WITHIN_MS &&
+    other.until >= unknown.until
+  )
+}

@@ -1,0 +1,145 @@
+/**
+ * Recognizes a mark that is higher than the lock service's counter.
+ *
+ * A stale worker repeats one token, which is a few steps below the mark. Under a wrong mark, new owners come
+ * with ever higher tokens, and all are still far below it.
+ */
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { unique } from '../../base/lists.ts'
+import { parseToken, splitToken, type Token } from '../../base/token.ts'
+import type { HistoryEntry } from '../history/history.ts'
+import type { ScopeView } from '../views.ts'
+import { MINUTE } from '../words.ts'
+import { OBSERVED } from './entries.ts'
+
+/** Tokens that have never owned the scope, and were stale in ascending order. */
+export interface HighMark {
+  readonly count: number
+  readonly first: Token
+  readonly last: Token
+  /** The last was forwarded, because its route only observed. */
+  readonly isObserved: boolean
+}
+
+/** A stale write that was refused, or would have been. */
+interface RefusedToken {
+  readonly token: Token
+  readonly mark: Token
+  readonly at: number
+  readonly until: number
+  readonly isObserved: boolean
+}
+
+/** How many rising tokens count as evidence: below an outlier, below an unused mark, and below a mark in use. */
+const NEEDED = { outlier: 2, unused: 3, used: 5 }
+
+/** Tokens that would reach the mark within this many of their own steps are merely late. */
+const NEAR_STEPS = 10n
+
+const OUTLIER = 1_000n
+
+/** A client that sends timestamps keeps raising the mark. Refusals under its earlier marks count for this long. */
+const EARLIER_MARK_MS = 5 * MINUTE
+
+export function highMarkOf(view: ScopeView, now: number): HighMark | undefined {
+  const current = parseToken(view.mark)
+  // A lease's token comes from the proxy itself.
+  if (current === undefined || view.raisedBy?.holder !== undefined) return undefined
+  const { history } = sinceReset(view)
+  const isOngoing = refusalsIn(history).some((one) => now - one.until < relevantMs(one, current))
+  // Another replica may have the entry of a reset, but a mark above the current one also shows it.
+  const relevant = history.filter(({ mark = '' }) => (parseToken(mark) ?? current) <= current)
+  return isOngoing ? risingTokensIn(relevant) : undefined
+}
+
+/**
+ * For how long a stale write shows that the current mark is wrong. Under that mark it counts until the next day, so that
+ * a nightly job is still listed. So does an observed outlier, because nobody notices it before the switch to enforcing.
+ */
+function relevantMs({ token, mark, isObserved }: RefusedToken, current: Token): number {
+  if (mark === current) return NIGHTLY_MS
+  if (mark > current || splitToken(mark).generation !== splitToken(current).generation) return 0
+  return isObserved && isOutlier(mark, token) ? NIGHTLY_MS : EARLIER_MARK_MS
+}
+
+/** Drops the history before the last reset, because the order of tokens does not hold across it. */
+export function sinceReset(view: ScopeView): ScopeView {
+  const reset = view.history.findIndex(({ event }) => event === 'reset_by_hand')
+  return reset === -1 ? view : { ...view, history: view.history.slice(0, reset + 1) }
+}
+
+/** The reset that has set the current mark, if one has. */
+export function resetOf({ history, mark }: ScopeView): HistoryEntry | undefined {
+  return history.find(({ event, token }) => event === 'reset_by_hand' && token === mark)
+}
+
+/** The scopes among these entries whose whole history `highMarkOf` should see, the most likely first. */
+export function suspectsIn(entries: readonly HistoryEntry[]): string[] {
+  const scopes = new Map<string, HistoryEntry[]>()
+  for (const entry of entries) {
+    if (entry.scope === undefined) continue
+    const history = scopes.get(entry.scope) ?? []
+    history.push(entry)
+    scopes.set(entry.scope, history)
+  }
+  const rising = [...scopes].filter(([, history]) => risingTokensIn(history) !== undefined)
+  const outlying = [...scopes].filter(([, history]) =>
+    refusalsIn(history).some(({ mark, token }) => isOutlier(mark, token)),
+  )
+  return unique([...rising, ...outlying].map(([scope]) => scope))
+}
+
+/** Whether the mark is too far above the token for both to come from one counter. */
+export function isOutlier(mark: Token | undefined, token: Token | undefined): boolean {
+  if (mark === undefined || token === undefined) return false
+  const generations = splitToken(mark).generation - splitToken(token).generation
+  if (generations !== 0n) return generations > OUTLIER
+  return splitToken(mark).number > OUTLIER * (splitToken(token).number + 1n)
+}
+
+function risingTokensIn(history: readonly HistoryEntry[]): HighMark | undefined {
+  const rising = lastAscent(refusalsIn(history))
+  const [first] = rising
+  const last = rising.at(-1)
+  if (first === undefined || last === undefined) return undefined
+  const isUsed = history.some(
+    ({ event, until }) => event === 'write' && Date.parse(until) > first.at,
+  )
+  const kind = isOutlier(last.mark, last.token) ? 'outlier' : isUsed ? 'used' : 'unused'
+  // Tokens near their mark were ordinary late writes, perhaps from before it went wrong.
+  const step = (last.token - first.token) / BigInt(Math.max(1, rising.length - 1))
+  const far = rising.filter(({ mark }) => mark - last.token > NEAR_STEPS * step)
+  if (far[0] === undefined || far.length < NEEDED[kind]) return undefined
+  return { count: far.length, first: far[0].token, last: last.token, isObserved: last.isObserved }
+}
+
+/** The first refusal of each token, if no token that came later is lower. */
+function lastAscent(refusals: readonly RefusedToken[]): RefusedToken[] {
+  const seen = new Set<Token>()
+  const rising: RefusedToken[] = []
+  for (const refusal of refusals) {
+    if (seen.has(refusal.token)) continue
+    seen.add(refusal.token)
+    while ((rising.at(-1)?.token ?? -1n) > refusal.token) rising.pop()
+    rising.push(refusal)
+  }
+  return rising
+}
+
+/** Stale writes whose token is not known to have owned the scope, oldest first. */
+function refusalsIn(history: readonly HistoryEntry[]): RefusedToken[] {
+  const owned = new Set(
+    history
+      .filter(({ event }) => event === 'write' || event === 'takeover' || event === 'lease_granted')
+      .flatMap(({ token, mark }) => [token, mark]),
+  )
+  return history
+    .filter(({ event, token }) => event === 'stale_write' && !owned.has(token))
+    .flatMap((entry) => {
+      const [token, mark] = [parseToken(entry.token ?? ''), parseToken(entry.mark ?? '')]
+      if (token === undefined || mark === undefined) return []
+      const [at, until] = [Date.parse(entry.at), Date.parse(entry.until)]
+      return [{ token, mark, at, until, isObserved: entry.result === OBSERVED }]
+    })
+    .toSorted((a, b) => a.at - b.at || Number(a.token - b.token))
+}

@@ -1,0 +1,222 @@
+import type { HistoryEntry, HistoryEvent } from '../history/history.ts'
+import { MINUTE, clockTime, duration, readable, thousands, type Tone } from '../words.ts'
+import { OBSERVED } from './entries.ts'
+import { isOlder, type Owner } from './owners.ts'
+import { isUnowned, type Situation } from './situation.ts'
+import { LONG, unansweredMs, waitOf } from './urgency.ts'
+
+export interface Lane {
+  readonly name: string
+  /** Absent for a client that is only requesting the lease. */
+  readonly token?: string
+  /** Whether it owns the scope now. */
+  readonly isOwner: boolean
+  /** The status, in a few words. */
+  readonly note?: { readonly text: string; readonly tone?: Tone } | undefined
+  /** When it took the scope over. */
+  readonly tookOver?: number | undefined
+  /** In their order, without overlaps, and not in the future. */
+  readonly spans: readonly Span[]
+  readonly dots: readonly Dot[]
+  /** The latest time at which its wait ends. */
+  readonly unblockedBy?: number | undefined
+}
+
+/**
+ * `owns`: an active owner. `quiet`: a silent owner. `over`: no longer the owner. `open`: has a write in flight.
+ * `waits`: blocked by another client.
+ */
+export interface Span {
+  readonly is: 'owns' | 'quiet' | 'over' | 'open' | 'waits'
+  readonly from: number
+  readonly to: number
+}
+
+/** Writes at one point in time. */
+export interface Dot {
+  readonly is: 'write' | 'refused' | 'unknown'
+  readonly at: number
+  readonly count: number
+}
+
+/** Limits owners and lease requesters separately. A timeline may have room for fewer. */
+const MAX_LANES = 50
+
+/** Shorter silences are not drawn. */
+const SILENCE = MINUTE
+
+/** Shorter waits and writes are not drawn. */
+const BRIEF = 1_000
+
+/** One lane for each owner, then one for each client that requests the lease. Oldest first. */
+export function lanesOf(situation: Situation): Lane[] {
+  const owners = situation.owners.filter(({ token }) => !isUnowned(situation, token))
+  const shown = owners.filter(
+    (owner, i) => i >= owners.length - MAX_LANES || isBlocking(situation, owner),
+  )
+  return [
+    ...shown.map((owner) => laneOf(situation, owner)),
+    ...requesterLanes(situation).slice(0, MAX_LANES),
+  ]
+}
+
+function isBlocking({ blocker }: Situation, { token }: Owner): boolean {
+  if (blocker?.is === 'writes') return blocker.writes.some((write) => write.token === token)
+  return blocker?.is === 'settling' && blocker.token === token
+}
+
+function laneOf(situation: Situation, owner: Owner): Lane {
+  const { now, blocker } = situation
+  return {
+    name: owner.name ?? 'unknown',
+    token: readable(owner.token),
+    isOwner: owner === situation.owner && ownedUntil(situation, owner) === undefined,
+    note: noteOn(situation, owner),
+    tookOver: owner.tookOver,
+    spans: spansOf(situation, owner).filter(({ from, to }) => from < to),
+    dots: owner.entries.flatMap(dotsOf).filter(({ at }) => at <= now),
+    unblockedBy: waitsSince(situation, owner) === undefined ? undefined : blocker?.unblockedBy,
+  }
+}
+
+/**
+ * When an ownership ended: with its lease, or when a takeover or an operator raised the mark. The token of an ended
+ * lease stays the mark until then, but anyone can acquire the scope.
+ */
+function ownedUntil({ view, owners }: Situation, owner: Owner): number | undefined {
+  // A reset has undone a raise above the current mark.
+  const raises = view.history.filter(
+    ({ event, token = '' }) =>
+      event === 'raised_by_hand' && isOlder(owner.token, token) && !isOlder(view.mark, token),
+  )
+  const ends = [
+    view.lease?.token === owner.token ? undefined : owner.ended?.at,
+    ...owners.slice(owners.indexOf(owner) + 1).map(({ tookOver }) => tookOver),
+    ...raises.map(({ at }) => Date.parse(at)),
+  ].filter((at) => at !== undefined)
+  return ends.length === 0 ? undefined : Math.min(...ends)
+}
+
+/** When an owner began to wait for older writes. */
+function waitsSince({ waiting, owner }: Situation, { token }: Owner): number | undefined {
+  return token === owner.token ? waiting.find(({ owns }) => owns)?.since : undefined
+}
+
+function spansOf(situation: Situation, owner: Owner): Span[] {
+  const { now, blocker } = situation
+  const sentAt = sendTimesOf(situation, owner)
+  const signs = owner.entries.filter(({ event }) => !NO_SIGNS.has(event))
+  const start = owner.tookOver ?? Math.min(...signs.map(({ at }) => Date.parse(at)), ...sentAt)
+  const until = Math.min(now, ownedUntil(situation, owner) ?? now)
+  // Only stale writes are known of this owner.
+  if (start === Infinity) return [{ is: 'over', from: until, to: now }]
+
+  const end = Math.max(start, until)
+  const heard = [...signs.map(({ until }) => Date.parse(until)), ...sentAt]
+  if (owner === situation.owner && blocker?.is === 'lease') {
+    heard.push(blocker.isSilent ? blocker.heardAt : now)
+  }
+  const last = Math.max(start, ...heard.filter((at) => at <= end))
+  const quiet = end - last > SILENCE ? last : end
+  const past: Span[] = [
+    { is: 'owns', from: start, to: quiet },
+    { is: 'quiet', from: quiet, to: end },
+    { is: 'over', from: end, to: now },
+  ]
+
+  const open = Math.min(...sentAt)
+  const waits = waitsSince(situation, owner) ?? Infinity
+  const since = Math.max(start, Math.min(open, waits))
+  if (since > now - BRIEF) return past
+  return [
+    ...past.map((span) => ({ ...span, to: Math.min(span.to, since) })),
+    { is: open <= waits ? 'open' : 'waits', from: since, to: now },
+  ]
+}
+
+/** Events that do not show an active owner: others cause them, or they follow a takeover. */
+const NO_SIGNS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
+  'stale_write',
+  'lease_expired',
+  'released_by_hand',
+])
+
+function dotsOf({ event, at, until, count, result }: HistoryEntry): Dot[] {
+  const is = DOTS.get(event)
+  if (is === undefined) return []
+  const last = { is: result === OBSERVED ? 'write' : is, at: Date.parse(until) }
+  if (count === 1 || at === until) return [{ ...last, count }]
+  // An entry records only the times of its first and last occurrence.
+  return [
+    { ...last, at: Date.parse(at), count: count - 1 },
+    { ...last, count: 1 },
+  ]
+}
+
+const DOTS: ReadonlyMap<HistoryEvent, Dot['is']> = new Map([
+  ['write', 'write'],
+  ['stale_write', 'refused'],
+  ['outcome_unknown', 'unknown'],
+])
+
+/** When the open writes of this owner were sent. */
+function sendTimesOf({ view }: Situation, owner: Owner): number[] {
+  const own = view.writes.filter(({ token }) => token === owner.token)
+  return own.map(({ since }) => Date.parse(since))
+}
+
+function noteOn(situation: Situation, owner: Owner): Lane['note'] {
+  const { now, view, waiting, blocker, late } = situation
+  const writes = view.writes.filter(({ token }) => token === owner.token)
+  const silentMs = unansweredMs(writes, now)
+  if (silentMs > LONG) return { text: `no response for ${duration(silentMs)}`, tone: 'wait' }
+  if (blocker?.is === 'settling' && blocker.token === owner.token) {
+    const isUnknown = owner.entries.some(({ event }) => event === 'outcome_unknown')
+    return { text: isUnknown ? 'write aborted' : 'write settles', tone: 'wait' }
+  }
+  const tooLate = late.findLast((each) => each.owner === owner)
+  if (tooLate !== undefined) {
+    const { count, passed } = tooLate
+    const write = situation.highMark === undefined ? 'late write' : 'write'
+    const writes = count === 1 ? write : `${thousands(count)} ${write}s`
+    return { text: `${writes} ${passed ? 'passed' : 'refused'}`, tone: 'refused' }
+  }
+  if (owner !== situation.owner) return pastNote(situation, owner)
+  const own = waiting.find(({ owns }) => owns)
+  if (own !== undefined && blocker !== undefined) {
+    return blocker.is === 'settling'
+      ? { text: `owner, continues in ${duration(blocker.unblockedBy - now)}` }
+      : { text: `owner, has waited for ${duration(now - own.since)}` }
+  }
+  if (blocker?.is === 'lease' && blocker.isSilent) {
+    return { text: `silent for ${duration(now - blocker.heardAt)}`, tone: 'wait' }
+  }
+  if (view.lease === undefined && owner.ended !== undefined) {
+    return { text: `owner until ${clockTime(owner.ended.at, now)}` }
+  }
+  return owner.tookOver === undefined
+    ? undefined
+    : { text: `owner since ${clockTime(owner.tookOver, now)}` }
+}
+
+function pastNote(situation: Situation, owner: Owner): Lane['note'] {
+  const until = ownedUntil(situation, owner)
+  if (owner.tookOver === undefined || until === undefined) return undefined
+  return { text: `owner until ${clockTime(until, situation.now)}` }
+}
+
+/** Lanes of the clients that request the lease. */
+function requesterLanes(situation: Situation): Lane[] {
+  const { now, waiting, blocker } = situation
+  const isSoon = waitOf(situation) === 'soon'
+  return waiting
+    .filter(({ owns }) => !owns)
+    .map(({ who, since }) => ({
+      name: who,
+      isOwner: false,
+      note: { text: `asking for the lease since ${clockTime(since, now)}` },
+      spans: [{ is: 'waits' as const, from: since, to: now }].filter(({ from, to }) => from < to),
+      dots: [],
+      unblockedBy: isSoon ? blocker?.unblockedBy : undefined,
+    }))
+}

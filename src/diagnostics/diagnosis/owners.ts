@@ -1,0 +1,155 @@
+import type { AskView, ScopeView } from '../views.ts'
+import type { HistoryEntry, HistoryEvent } from '../history/history.ts'
+import { parseToken } from '../../base/token.ts'
+import { readable } from '../words.ts'
+import { hasVerifiedToken } from './entries.ts'
+
+/** A current or former owner of the scope. */
+export interface Owner {
+  readonly token: string
+  /** The holder of its lease, else the identity in its certificate, else its address. */
+  readonly name: string | undefined
+  /** When it took the scope over. All times are ms since 1970. */
+  readonly tookOver: number | undefined
+  /** When its lease ended. */
+  readonly ended: { readonly at: number; readonly how: LeaseEnd } | undefined
+  /** Its history entries, oldest first. */
+  readonly entries: readonly HistoryEntry[]
+}
+
+export type LeaseEnd = 'expired' | 'released' | 'abandoned' | 'manual'
+
+const ENDS: ReadonlyMap<HistoryEvent, LeaseEnd> = new Map([
+  ['lease_expired', 'expired'],
+  ['lease_released', 'released'],
+  ['lease_abandoned', 'abandoned'],
+  ['released_by_hand', 'manual'],
+])
+
+/** Events whose token belongs to an owner. Tokens of other events may be invented, or were never recorded. */
+const OF_OWNERS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
+  'write',
+  'takeover',
+  'lease_granted',
+  'lease_expired',
+  'lease_released',
+  'lease_abandoned',
+  'stale_write',
+  'barrier_timeout',
+  'superseded',
+  'outcome_unknown',
+])
+
+const TAKES_OVER: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>(['takeover', 'lease_granted'])
+
+export function isOlder(token: string, than: string): boolean {
+  return order(token) < order(than)
+}
+
+function order(token: string): bigint {
+  return parseToken(token) ?? -1n
+}
+
+/** All current and former owners, ordered by token. */
+export function ownersOf(view: ScopeView): Owner[] {
+  const entries = new Map<string, HistoryEntry[]>()
+  const know = (token: string) => {
+    const known = entries.get(token) ?? []
+    entries.set(token, known)
+    return known
+  }
+  know(view.mark)
+  for (const { token } of [...view.writes, ...view.waits, ...view.settling]) know(token)
+  for (const entry of view.history.toReversed()) {
+    const token = ownersTokenOf(view, entry)
+    if (token !== undefined) know(token).push(entry)
+  }
+  return [...entries]
+    .map(([token, entries]) => ownerOf(view, token, entries))
+    .toSorted((a, b) => (isOlder(a.token, b.token) ? -1 : 1))
+    .filter((owner, i, owners) => !isAttempt(owner, owners[i + 1]))
+}
+
+/** The token of the owner that an entry is about. */
+function ownersTokenOf(view: ScopeView, entry: HistoryEntry): string | undefined {
+  const { event, token, mark } = entry
+  // The mark has risen past the holder's token then.
+  if (event === 'released_by_hand') return mark
+  // A client that gave up early may have invented a token above the mark.
+  if (event === 'barrier_timeout' && !hasVerifiedToken(entry) && isOlder(view.mark, token ?? ''))
+    return undefined
+  return OF_OWNERS.has(event) ? token : undefined
+}
+
+function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[]): Owner {
+  const takeovers = entries.filter(({ event }) => TAKES_OVER.has(event))
+  const times = takeovers.map(({ at }) => Date.parse(at))
+  // A mark that an operator has set gets its owner with the first write.
+  const firstUse = view.raisedBy?.by === undefined ? undefined : entries[0]?.at
+  if (token === view.mark) times.push(Date.parse(firstUse ?? view.raisedAt))
+  // A manual release is also recorded as `lease_released`.
+  const end =
+    entries.find(({ event }) => event === 'released_by_hand') ??
+    entries.findLast(({ event }) => ENDS.has(event))
+  const how = end && ENDS.get(end.event)
+  return {
+    token,
+    name: nameOf(view, token, entries),
+    tookOver: times.length === 0 ? undefined : Math.min(...times),
+    ended: end && how && { at: Date.parse(end.at), how },
+    entries,
+  }
+}
+
+function nameOf(
+  view: ScopeView,
+  token: string,
+  entries: readonly HistoryEntry[],
+): string | undefined {
+  const raisers = token === view.mark && view.raisedBy !== undefined ? [view.raisedBy] : []
+  const writes = [...view.writes, ...view.waits].filter((write) => write.token === token)
+  const known = [...raisers, ...entries, ...writes]
+  const lease = view.lease?.token === token ? view.lease : undefined
+  const holder = lease?.holder ?? (token === view.mark ? grantingTo(view)?.holder : undefined)
+  const name =
+    holder ??
+    known.find(({ holder }) => holder !== undefined)?.holder ??
+    known.find(({ client }) => client !== undefined)?.client ??
+    known.find(({ remote }) => remote !== undefined && !NOWHERE.has(remote))?.remote
+  return name === undefined ? undefined : readable(name, 40)
+}
+
+/**
+ * The client that gets the lease once older writes have ended. Its token is already the mark, but nobody holds the
+ * lease yet.
+ */
+export function grantingTo({ lease, asking, raisedBy, raisedAt }: ScopeView): AskView | undefined {
+  if (lease !== undefined) return undefined
+  // Not every mark records who raised it.
+  return raisedBy === undefined
+    ? asking.find(({ since }) => Date.parse(since) <= Date.parse(raisedAt))
+    : asking.find(({ holder }) => holder === raisedBy.holder)
+}
+
+export const SOMEBODY = 'somebody'
+
+/** Names the sender of a request without using its token. */
+export function senderOf({
+  holder,
+  client,
+  remote = 'unknown',
+}: Pick<HistoryEntry, 'holder' | 'client' | 'remote'>): string {
+  return readable(holder ?? client ?? (NOWHERE.has(remote) ? SOMEBODY : remote), 40)
+}
+
+/** Addresses that identify no client. All clients of a Unix socket share one. */
+const NOWHERE: ReadonlySet<string> = new Set(['unix:', 'unknown'])
+
+/**
+ * Whether this token never reached a client: the lease was abandoned first, and the same client retried. Each
+ * attempt gets a new token.
+ */
+function isAttempt({ ended, entries, name }: Owner, next: Owner | undefined): boolean {
+  if (next === undefined || ended?.how !== 'abandoned') return false
+  return next.name === name && entries.every(({ event }) => event === 'lease_abandoned')
+}

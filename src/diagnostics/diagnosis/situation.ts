@@ -1,0 +1,337 @@
+import type { AskView, LeaseView, Overview, ScopeView, Settings, WriteView } from '../views.ts'
+import type { HistoryEntry } from '../history/history.ts'
+import { HOUR, MINUTE, andOthers, readable } from '../words.ts'
+import { groupClientErrors, type ClientErrors } from './client-errors.ts'
+import { OBSERVED, isOverlapped } from './entries.ts'
+import { highMarkOf, sinceReset, type HighMark } from './high-mark.ts'
+import { SOMEBODY, grantingTo, isOlder, ownersOf, senderOf, type Owner } from './owners.ts'
+
+/** Facts derived from the view of a scope. All times are ms since 1970. */
+export interface Situation {
+  /** Its history begins at the last reset. */
+  readonly view: ScopeView
+  readonly settings: ScopeSettings
+  readonly now: number
+  readonly owners: readonly Owner[]
+  /** The one with the newest token. */
+  readonly owner: Owner
+  /** The newest owner if it waits, then the clients that request the lease, longest wait first. */
+  readonly waiting: readonly Waiting[]
+  /** What they wait for, or would have to wait for. */
+  readonly blocker: Blocker | undefined
+  /** Owners whose writes came too late in the last hour. The latest comes last. */
+  readonly late: readonly Late[]
+  /** The other objections to writes in the last hour, by reason. The latest comes first. */
+  readonly errors: readonly ClientErrors[]
+  /** Observed writes of the last hour that were still open when a newer owner began to write, newest first. */
+  readonly overlapped: readonly HistoryEntry[]
+  /** Writes of the last hour to which the API did not respond in time, newest first. */
+  readonly timedOut: readonly HistoryEntry[]
+  /** Set if the mark seems to be wrong. */
+  readonly highMark: HighMark | undefined
+}
+
+export interface ScopeSettings extends Settings {
+  readonly leases?: boolean
+}
+
+export function scopeSettingsOf({ settings, leases }: Overview): ScopeSettings {
+  return { ...settings, leases }
+}
+
+export interface Waiting {
+  readonly who: string
+  readonly since: number
+  /** It has the newest token already. */
+  readonly owns: boolean
+  /** True if its request is pending, false if it has to ask again. */
+  readonly queues: boolean
+}
+
+/** `unblockedBy`: when the scope is free at the latest, if that is known. */
+export type Blocker =
+  /** Older writes have not ended, the oldest first. The proxy gives up on the last of them at `endsBy`. */
+  | {
+      readonly is: 'writes'
+      readonly writes: readonly [WriteView, ...WriteView[]]
+      readonly since: number
+      readonly endsBy: number | undefined
+      readonly unblockedBy: number | undefined
+    }
+  /** The upstream may still apply an older write. It has no `token` if an earlier run or a silent replica sent it. */
+  | { readonly is: 'settling'; readonly token: string | undefined; readonly unblockedBy: number }
+  /** Older writes may be in flight at another replica, or from before a restart. */
+  | { readonly is: 'unseen'; readonly unblockedBy: undefined }
+  /** The waiting writes have several scopes, and `scope` is not free yet. */
+  | { readonly is: 'other scope'; readonly scope: string; readonly unblockedBy: undefined }
+  | {
+      readonly is: 'lease'
+      readonly lease: LeaseView
+      /** When its holder was heard from last. */
+      readonly heardAt: number
+      readonly isSilent: boolean
+      readonly unblockedBy: number
+    }
+
+export type Behind<Kind extends Blocker['is']> = Extract<Blocker, { is: Kind }>
+
+export interface Late {
+  readonly owner: Owner
+  readonly count: number
+  /** The different names of those who sent them. */
+  readonly senders: readonly string[]
+  readonly since: number
+  readonly until: number
+  /** They were forwarded anyway, because the route is in observe mode. */
+  readonly passed: boolean
+}
+
+/** A client that retries within this time counts as waiting. */
+const ASKS_AGAIN = 5 * MINUTE
+
+/** Holders of longer leases may not renew them at all, or only once in hours. */
+const LONG_LEASE = 15 * MINUTE
+
+/** The holder of a long lease that was never renewed counts as silent after this time. */
+const SILENT = 2 * MINUTE
+
+export function situationOf(whole: ScopeView, settings: ScopeSettings, now: number): Situation {
+  const view = sinceReset(whole)
+  const owners = ownersOf(view)
+  const found = owners.find(({ token }) => token === view.mark)
+  const owner = found ?? {
+    token: view.mark,
+    name: undefined,
+    tookOver: undefined,
+    ended: undefined,
+    entries: [],
+  }
+  const waiting = [...waitsOf(view, owner, now), ...asksOf(view, now)].toSorted(
+    (a, b) => Number(b.owns) - Number(a.owns) || a.since - b.since,
+  )
+  const isOwnerWaiting = waiting.some(({ owns }) => owns)
+  const lastHour = view.history.filter(({ until }) => now - Date.parse(until) < HOUR)
+  return {
+    view,
+    settings,
+    now,
+    owners,
+    owner,
+    waiting,
+    blocker: blockerOf(view, settings, owner, isOwnerWaiting, now),
+    highMark: highMarkOf(view, now),
+    late: owners
+      .flatMap((each) => [lateOf(each, true, now), lateOf(each, false, now)].flat())
+      .toSorted((a, b) => a.until - b.until),
+    errors: groupClientErrors(lastHour),
+    overlapped: lastHour.filter(isOverlapped),
+    timedOut: lastHour.filter(
+      ({ event, result }) => event === 'outcome_unknown' && result === 'timeout',
+    ),
+  }
+}
+
+/** The last request for the lease that was refused under the current mark. */
+export function lastAskOf({ history, raisedAt }: ScopeView): HistoryEntry | undefined {
+  return history.find(({ event, until }) => event === 'lease_refused' && until >= raisedAt)
+}
+
+/** The display name of a token's owner. Adds the token if an earlier owner has the same name as the newest. */
+export function ownerName({ owners, owner }: Situation, token: string): string {
+  const name = owners.find((each) => each.token === token)?.name
+  if (name === undefined) return `token ${readable(token)}`
+  return name === owner.name && token !== owner.token ? `${name} (token ${readable(token)})` : name
+}
+
+/** Names the sender of a late write. The token may have been handed on by the owner that first used it. */
+export function lateWriter(situation: Situation, token: string, sender = SOMEBODY): string {
+  const owner = situation.owners.find((each) => each.token === token)
+  const hadLease = owner?.entries.some(({ holder }) => holder !== undefined) === true
+  if (hadLease || sender === SOMEBODY || sender === owner?.name) return ownerName(situation, token)
+  return `${sender} (token ${readable(token)})`
+}
+
+/** Names the senders of these writes. A holder is known only for a verified token. */
+export function sendersOf(entries: readonly HistoryEntry[]): string {
+  const senders = new Set(entries.map(senderOf))
+  const [first = SOMEBODY] = senders
+  return andOthers(first, senders.size)
+}
+
+/** The newest owner, if it waits for older writes to end. */
+function waitsOf(view: ScopeView, owner: Owner, now: number): Waiting[] {
+  const ask = grantingTo(view)
+  const queues = view.waits.length > 0 || ask !== undefined
+  if (!queues && !isStillBlocked(view, owner, now)) return []
+  const times = [ask, ...view.waits].flatMap((one) =>
+    one === undefined ? [] : [Date.parse(one.since)],
+  )
+  // A new owner waits from its first write on, however often it was told to try again.
+  const hasWritten = owner.entries.some(({ event }) => event === 'write')
+  const tookOver = otherScopeOf(view) === undefined && !hasWritten ? owner.tookOver : undefined
+  const since = Math.min(now, tookOver ?? now, ...times, ...abandonedAt(view, owner, now))
+  return [{ who: owner.name ?? `token ${readable(owner.token)}`, since, owns: true, queues }]
+}
+
+/** When this owner gave up earlier lease requests behind the same writes. Each had a token of its own. */
+function abandonedAt(view: ScopeView, { name }: Owner, now: number): number[] {
+  const { history, writes } = view
+  // A lease is granted only when all older writes have settled.
+  const grantedAt = history.find(({ event }) => event === 'lease_granted')?.at ?? ''
+  const isSettling = settlingOf(view, now) !== undefined
+  const wasBlocked = ({ token = '', at }: HistoryEntry) =>
+    (isSettling && at > grantedAt) || writes.some((write) => isOlder(write.token, token))
+  return history
+    .filter((entry) => entry.event === 'lease_abandoned' && senderOf(entry) === name)
+    .filter(wasBlocked)
+    .map(({ at }) => Date.parse(at))
+}
+
+/** The scope that keeps writes waiting here, if nothing in this one does. */
+function otherScopeOf({ waits }: ScopeView): string | undefined {
+  return waits.every(({ waitsIn }) => waitsIn !== undefined) ? waits[0]?.waitsIn : undefined
+}
+
+/** Whether the newest owner has timed out or given up, and would have to wait again. */
+function isStillBlocked(view: ScopeView, { entries }: Owner, now: number): boolean {
+  const timeout = entries.findLast(
+    ({ event }) => event === 'barrier_timeout' || event === 'lease_abandoned',
+  )
+  if (timeout === undefined) return false
+  // A settle may last much longer than any client retries.
+  if (settlingOf(view, now) !== undefined) return true
+  const isBlocked = view.writes.some(({ token }) => isOlder(token, view.mark))
+  return isBlocked && now - Date.parse(timeout.until) < ASKS_AGAIN
+}
+
+/** The clients that request the lease, one for each holder name. */
+function asksOf(view: ScopeView, now: number): Waiting[] {
+  const granting = grantingTo(view)
+  const owner = view.lease?.holder ?? granting?.holder ?? view.raisedBy?.holder
+  const asking = new Map<string, Waiting>()
+  const note = ({ holder, since }: AskView, queues: boolean) => {
+    const known = asking.get(holder)
+    asking.set(holder, {
+      // Workers on one machine have the same name, unless they choose one.
+      who: `${readable(holder, 40)}${holder === owner ? ' (another request)' : ''}`,
+      since: Math.min(Date.parse(since), known?.since ?? Infinity),
+      owns: false,
+      queues: queues || known?.queues === true,
+    })
+  }
+  for (const ask of view.asking) if (ask !== granting) note(ask, true)
+  for (const [holder, { since, until }] of refusedAsks(view.history)) {
+    if (holder === owner && until < Date.parse(view.raisedAt)) continue
+    if (asking.has(holder) || now - until < ASKS_AGAIN) {
+      note({ holder, since: new Date(since).toISOString() }, false)
+    }
+  }
+  return [...asking.values()]
+}
+
+/** For each client that was refused the lease: the start and end of its latest series of retries. */
+function refusedAsks(history: readonly HistoryEntry[]) {
+  const asks = new Map<string, { since: number; until: number }>()
+  /** Clients that were granted the lease later. */
+  const granted = new Set<string>()
+  for (const { event, at, until, holder } of history) {
+    if (holder === undefined) continue
+    if (event === 'lease_granted') granted.add(holder)
+    if (event !== 'lease_refused' || granted.has(holder)) continue
+    const [first, last] = [Date.parse(at), Date.parse(until)]
+    const later = asks.get(holder)
+    if (later === undefined) asks.set(holder, { since: first, until: last })
+    else if (later.since - last < ASKS_AGAIN) later.since = Math.min(first, later.since)
+  }
+  return asks
+}
+
+/** How long newer owners wait after these writes have timed out. Older replicas do not report it. */
+export function settleMsOf(writes: readonly WriteView[], settings: Settings): number {
+  return Math.max(...writes.map(({ settleMs }) => settleMs ?? settings.settleMs))
+}
+
+function blockerOf(
+  view: ScopeView,
+  settings: Settings,
+  owner: Owner,
+  isOwnerWaiting: boolean,
+  now: number,
+): Blocker | undefined {
+  const open = openWritesOf(view, settings, now)
+  const settling = settlingOf(view, now)
+  // Of the two, the one that ends later counts.
+  const settlesLast =
+    settling !== undefined && settling.unblockedBy > (open?.unblockedBy ?? Infinity)
+  const older = settlesLast ? settling : (open ?? settling)
+  if (older !== undefined) return older
+  const scope = otherScopeOf(view)
+  if (scope !== undefined) return { is: 'other scope', scope, unblockedBy: undefined }
+  if (isOwnerWaiting) return { is: 'unseen', unblockedBy: undefined }
+  const { lease } = view
+  if (lease === undefined) return undefined
+  const heardAt = Math.min(now, heardFrom(view, owner, lease))
+  const silentMs = now - heardAt
+  const renews = Date.parse(lease.heardAt) - Date.parse(lease.since) > 1_000
+  const isSilent = silentMs > (renews || lease.ttlMs <= LONG_LEASE ? lease.ttlMs / 2 : SILENT)
+  return { is: 'lease', lease, heardAt, isSilent, unblockedBy: Date.parse(lease.until) }
+}
+
+function openWritesOf(view: ScopeView, settings: Settings, now: number): Blocker | undefined {
+  const older = view.writes.filter(({ token }) => isOlder(token, view.mark))
+  const [oldest, ...others] = older.toSorted((a, b) => Date.parse(a.since) - Date.parse(b.since))
+  if (oldest === undefined) return undefined
+  const ends = older.map(({ endsBy }) => (endsBy === undefined ? NaN : Date.parse(endsBy)))
+  const endsBy = ends.some(Number.isNaN) ? undefined : Math.max(...ends)
+  return {
+    is: 'writes',
+    writes: [oldest, ...others],
+    since: Date.parse(oldest.since),
+    endsBy,
+    unblockedBy: endsBy && Math.max(now, endsBy) + settleMsOf(older, settings),
+  }
+}
+
+/** The older write that settles last, at any replica. */
+function settlingOf(view: ScopeView, now: number): Behind<'settling'> | undefined {
+  const { settling, mark, settlingElsewhereUntil: until } = view
+  const older = settling.filter(({ token }) => isOlder(token, mark))
+  const elsewhere = until === undefined ? [] : [{ token: undefined, until }]
+  return [...older, ...elsewhere]
+    .map(({ token, until }) => ({ is: 'settling' as const, token, unblockedBy: Date.parse(until) }))
+    .filter(({ unblockedBy }) => unblockedBy > now)
+    .toSorted((a, b) => b.unblockedBy - a.unblockedBy)[0]
+}
+
+function heardFrom({ writes }: ScopeView, { entries }: Owner, lease: LeaseView): number {
+  const own = writes.filter(({ token }) => token === lease.token)
+  const signs = entries.filter(({ event }) => event === 'write' || event === 'outcome_unknown')
+  return Math.max(
+    Date.parse(lease.heardAt),
+    ...signs.map(({ until }) => Date.parse(until)),
+    ...own.map(({ since }) => Date.parse(since)),
+  )
+}
+
+function lateOf(owner: Owner, passed: boolean, now: number): Late[] {
+  const late = owner.entries.filter(
+    ({ event, until, result }) =>
+      event === 'stale_write' && (result === OBSERVED) === passed && now - Date.parse(until) < HOUR,
+  )
+  const [first] = late
+  if (first === undefined) return []
+  const count = late.reduce((sum, { count }) => sum + count, 0)
+  const until = Math.max(...late.map(({ until }) => Date.parse(until)))
+  const senders = [...new Set(late.map(senderOf))]
+  return [{ owner, count, senders, since: Date.parse(first.at), until, passed }]
+}
+
+/** Whether this token has no owner, because an operator set the mark to it. */
+export function isUnowned({ view, owner }: Situation, token: string): boolean {
+  return (
+    token === view.mark &&
+    view.raisedBy?.by !== undefined &&
+    view.lease?.token !== token &&
+    owner.entries.length + view.writes.filter((write) => write.token === token).length === 0
+  )
+}

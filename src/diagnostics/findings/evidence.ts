@@ -1,0 +1,100 @@
+/** All that findings are drawn from. */
+import type { Condition } from '../../base/conditions.ts'
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { groupBy, maxBy } from '../../base/lists.ts'
+import type { Config } from '../../config/config.ts'
+import type { OtherSession } from '../../core/fence/replica/status.ts'
+import type { reportFencing } from '../routes/fencing-settings.ts'
+import type { Routes } from '../../core/routing/route.ts'
+import type { HistoryEntry } from '../history/history.ts'
+import type { Example, Records, RouteRecord } from '../records/types.ts'
+import type { ReplicaView, ScopeView, Settings } from '../views.ts'
+import type { WriteExample, Writer } from './finding.ts'
+import type { ForwardedStale } from './wrong-marks.ts'
+
+/** What one replica says about itself. All values are JSON. */
+export interface ReplicaReport {
+  readonly records: Records
+  /** See `digestModes`. */
+  readonly modes: string
+  /** Absent in 0.3.0. */
+  readonly fencing?: ReturnType<typeof reportFencing>
+  /** Why it refuses some requests, if it does. */
+  readonly storeTrouble?: string | undefined
+  /** Why the records of its earlier runs are missing, if they are. */
+  readonly historyTrouble?: string | undefined
+  /** Absent in 0.3.0. */
+  readonly conditions?: readonly Condition[] | undefined
+  /** Absent up to 0.4.0. */
+  readonly possibleLosses?: readonly PossibleLoss[] | undefined
+}
+
+/** A mark in a shared store that is below a token in a replica's history. A reset may explain that. */
+export interface PossibleLoss {
+  readonly scope: string
+  readonly token: string
+  /** When a higher token was last the mark, in ms since 1970. */
+  readonly usedAt: number
+  /** When the replica noticed it. */
+  readonly at: number
+}
+
+/** The records, and the settings to judge them by. Times are ms since 1970. */
+export interface Recorded {
+  readonly now: number
+  readonly config: Config
+  readonly routes: Routes
+  /** The responding replica comes first, without an address. */
+  readonly reports: readonly (ReplicaReport & { readonly replica?: string | undefined })[]
+}
+
+export interface Evidence extends Recorded {
+  /** The other replicas, with the reason if one has sent no report. */
+  readonly replicas: readonly ReplicaView[]
+  /** What the store says about them. */
+  readonly sessions?: readonly OtherSession[]
+  /** The keys of the failures that have gone on for longer than is tolerated. */
+  readonly lasting?: ReadonlySet<string>
+  /** The scopes that may need attention. */
+  readonly busy: readonly ScopeView[]
+  readonly settings: Settings
+  /** See `ScopeList`. */
+  readonly settlingMs: number
+  readonly stale?: ForwardedStale
+  /** The resets in the histories of all replicas. */
+  readonly resets?: readonly HistoryEntry[]
+}
+
+/** The records of all replicas. Those of routes that were removed are included. */
+export function routeRecords({ reports }: Pick<Recorded, 'reports'>): RouteRecord[] {
+  return reports.flatMap(({ records }) => records.routes)
+}
+
+/** A finding that is not checked live ends when its last evidence is no longer recent. */
+export function isRecent(at: number, now: number): boolean {
+  return now - at < NIGHTLY_MS
+}
+
+/** 0 if there are no times. */
+export function latest(times: readonly number[]): number {
+  return maxBy(times, (time) => time) ?? 0
+}
+
+/** The latest time of each key. */
+export function lastTimes<Key>(times: readonly (readonly [Key, number])[]): Map<Key, number> {
+  return new Map(times.toSorted((a, b) => a[1] - b[1]))
+}
+
+export function isoTime(at: number): string {
+  return new Date(at).toISOString()
+}
+
+export function showExample({ method, path, sender, userAgent }: Example): WriteExample {
+  return { method, path, sender, userAgent }
+}
+
+/** The different programs that have sent these writes. */
+export function writersOf(rows: readonly { readonly example: Example }[]): Writer[] {
+  const writers = rows.map(({ example: { sender, userAgent } }) => ({ sender, userAgent }))
+  return groupBy(writers, (writer) => JSON.stringify(writer)).map(([first]) => first)
+}

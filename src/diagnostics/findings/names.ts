@@ -1,0 +1,78 @@
+/** The names that writes declare: which are in use, and whether two of them change one URL. Pure. */
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { groupBy, sumBy } from '../../base/lists.ts'
+import { readablePath } from '../../http/target.ts'
+import { declaredScope } from '../../core/routing/declared.ts'
+import { resolveExample } from '../routes/example.ts'
+import { pathNamesResource } from '../routes/resource-path.ts'
+import type { Routes } from '../../core/routing/route.ts'
+import type { CompiledRoute } from '../../core/routing/scope.ts'
+import { areInConflict, MAX_CONFLICTS, pairOf } from '../records/names.ts'
+import type { Change, Conflict } from '../records/types.ts'
+import { isoTime, type Recorded } from './evidence.ts'
+import type { Finding, NamedWrite, NameView } from './finding.ts'
+
+/** The most recently used come first, and the count of all others last. Undefined if no route declares scopes. */
+export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | undefined {
+  const declaring = routes.all.filter(({ config }) => config.declare !== undefined)
+  if (declaring.length === 0) return undefined
+  const uses = reports
+    .flatMap(({ records }) => records.names?.uses ?? [])
+    .filter(({ name }) => name === undefined || declaring.some((route) => declares(route, name)))
+    .sort(
+      (a, b) => Number(a.name === undefined) - Number(b.name === undefined) || b.until - a.until,
+    )
+  return groupBy(uses, ({ name = '' }) => name).map((ofName) => ({
+    name: ofName[0].name,
+    writes: sumBy(ofName, ({ writes }) => writes),
+    until: isoTime(ofName[0].until),
+  }))
+}
+
+export function* judgeNames({ reports, routes, now }: Recorded): Iterable<Finding> {
+  const records = reports.flatMap(({ records }) => records.names ?? [])
+  const conflicts = [
+    ...records.flatMap((record) => record.conflicts),
+    ...findConflicts(records.flatMap(({ changes }) => changes)),
+  ].filter(([, later]) => now - later.at < NIGHTLY_MS)
+  const newestFirst = conflicts
+    .filter((conflict) => canRecur(conflict, routes))
+    .sort(([, a], [, b]) => b.at - a.at)
+  for (const [[earlier, later]] of groupBy(newestFirst, pairOf).slice(0, MAX_CONFLICTS)) {
+    yield {
+      kind: 'names_conflict',
+      severity: 'warning',
+      path: readablePath(later.url),
+      earlier: showChange(earlier),
+      later: showChange(later),
+    }
+  }
+}
+
+/** Those between replicas. Each has compared its own writes already. */
+function findConflicts(changes: readonly Change[]): Conflict[] {
+  const inOrder = changes.toSorted((a, b) => a.at - b.at)
+  return groupBy(inOrder, ({ url }) => url).flatMap((ofUrl) =>
+    ofUrl.flatMap((later, i): Conflict[] => {
+      const earlier = ofUrl[i - 1]
+      return earlier !== undefined && areInConflict(earlier, later) ? [[earlier, later]] : []
+    }),
+  )
+}
+
+/** The user may have given the path another route since, or removed one of the names. */
+function canRecur(conflict: Conflict, routes: Routes): boolean {
+  return conflict.every(({ method, url, names }) => {
+    const found = resolveExample(routes, { method, path: readablePath(url), isUpgrade: false })
+    if (found.kind !== 'write' || !pathNamesResource(found.route)) return false
+    return names.some((name) => declares(found.route, name))
+  })
+}
+
+function declares({ declared }: CompiledRoute, name: string): boolean {
+  return declaredScope(declared, name) !== undefined
+}
+
+function showChange({ method, names, at }: Change): NamedWrite {
+  return { method, names, at: isoTime(at) }
+}

@@ -1,0 +1,213 @@
+/** The one rule that says whether the recent writes of a route mostly work. Pure. */
+import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
+import { longestWaitMs } from '../../config/settle.ts'
+import { NO_ROUTE, RECENT_WRITES, STALE, WORKED } from '../records/types.ts'
+import { countedWrites, inOrder, laterThan, type CountedWrite } from './counted-writes.ts'
+import { isoTime, isRecent, routeRecords, writersOf, type Recorded } from './evidence.ts'
+import type { Finding } from './finding.ts'
+import {
+  FAILURES_IN_A_ROW,
+  hasLasted,
+  isFailingNow,
+  isOngoing,
+  NAMED_SENDERS,
+  REFUSALS_IN_A_ROW,
+  streakOf,
+} from './streaks.ts'
+
+/** So many failures beside a success are ordinary. So many successes in a row show that a route has recovered. */
+export const HANDFUL = 5
+
+type Writes = readonly CountedWrite[]
+
+/** Recent writes that do not mostly work. */
+interface Trouble {
+  readonly recent: Writes
+  /** The latest result that needs action, or else the most frequent one. */
+  readonly reason: string
+  readonly needsAction: boolean
+}
+
+export function* judgeRecentWrites(evidence: Recorded): Iterable<Finding> {
+  const routes = countedWrites(evidence)
+  const all = inOrder(routes.flat())
+  // An API that fails every write may fail only a few on each route.
+  const ofApi = findTrouble(
+    all.filter((one) => hasWorked(one) || isOfApi(one.result)),
+    evidence,
+  )
+  const isApiFailing = ofApi?.needsAction === true && routesOf(ofApi.recent).length > 1
+  if (isApiFailing) yield toFinding(ofApi, evidence)
+  const reported = new Set(isApiFailing ? ofApi.recent : [])
+  for (const writes of routes) {
+    const trouble = judgeRoute(writes, all, evidence)
+    if (trouble === undefined) continue
+    const isReported = isOfApi(trouble.reason) && trouble.recent.some((one) => reported.has(one))
+    const unreported = isReported ? findRefusals(trouble.recent, evidence) : trouble
+    if (unreported !== undefined) yield toFinding(unreported, evidence)
+  }
+}
+
+/** Refusals that need action, among writes whose other failures are those of the API. */
+function findRefusals(recent: Writes, evidence: Recorded): Trouble | undefined {
+  const withoutApi = recent.filter(({ result }) => !isOfApi(result))
+  const trouble = findTrouble(withoutApi, evidence)
+  return trouble?.needsAction === true ? { ...trouble, recent } : undefined
+}
+
+function judgeRoute(writes: Writes, all: Writes, evidence: Recorded): Trouble | undefined {
+  if (hasRecovered(writes)) return undefined
+  const trouble = findTrouble(writes, evidence)
+  if (trouble?.needsAction !== true) return findFailingReplica(writes, evidence) ?? trouble
+  // No write without a route can work, so only those on the routes show that its sender was corrected.
+  const { until } = streakOf(trouble.recent)
+  const mayBeCorrected =
+    writes[0]?.route === NO_ROUTE &&
+    !isOngoing(until, evidence.now) &&
+    all.some((one) => hasWorked(one) && one.until > until)
+  return { ...trouble, needsAction: !mayBeCorrected }
+}
+
+/** A replica whose writes went on failing while those of another one worked. */
+function findFailingReplica(writes: Writes, evidence: Recorded): Trouble | undefined {
+  return groupBy(writes, ({ replica = '' }) => replica)
+    .map((own) => findTrouble(own, evidence))
+    .find((trouble) => {
+      if (trouble?.needsAction !== true) return false
+      const { since, until } = streakOf(trouble.recent)
+      return writes.some((one) => hasWorked(one) && one.until > since && one.until < until)
+    })
+}
+
+function findTrouble(all: Writes, evidence: Recorded): Trouble | undefined {
+  const writes = sinceRecovery(all)
+  const current = writes.filter(({ until }) => isRecent(until, evidence.now))
+  if (current.every(hasWorked)) return undefined
+  const lastWorked = writes.findLastIndex(hasWorked)
+  const workedAt = writes[lastWorked]?.until ?? 0
+  const inARow = laterThan(writes.slice(lastWorked + 1), workedAt)
+  const isUnbroken = countOf(inARow) > HANDFUL || !current.some(hasWorked)
+  const recent = isUnbroken ? inARow : current.slice(-RECENT_WRITES)
+  const failed = recent.filter((one) => !hasWorked(one))
+  const isHandful = countOf(failed) <= HANDFUL && isRecent(workedAt, streakOf(failed).until)
+  if (isHandful || 2 * countOf(failed) < countOf(recent)) return undefined
+  const classes = groupBy(isUnbroken ? inARow : [], ({ result }) => classOf(result))
+  // The remedy for an earlier class may have been applied already.
+  const urgent = maxBy(
+    classes.filter((alike) => needsAction(alike, lastWorked >= 0, evidence)),
+    (alike) => streakOf(alike).until,
+  )
+  const [mostFrequent] = countReasons(urgent ?? failed)
+  return mostFrequent && { recent, reason: mostFrequent.reason, needsAction: urgent !== undefined }
+}
+
+/** Failures from before a recovery must not add up with later ones. */
+function sinceRecovery(writes: Writes): Writes {
+  const start = writes.findLastIndex((_, i) => hasRecovered(writes.slice(i, i + HANDFUL)))
+  return writes.slice(Math.max(0, start))
+}
+
+function hasRecovered(writes: Writes): boolean {
+  return writes.length >= HANDFUL && writes.slice(-HANDFUL).every(hasWorked)
+}
+
+/** `failed` are of one class, and no write has worked since the first of them. */
+function needsAction(
+  failed: readonly [CountedWrite, ...CountedWrite[]],
+  hasEverWorked: boolean,
+  evidence: Recorded,
+): boolean {
+  const { config, now } = evidence
+  const streak = streakOf(failed)
+  if (!isRecent(streak.until, now)) return false
+  const areMany = streak.count >= REFUSALS_IN_A_ROW
+  const goesOn = areMany && isOngoing(streak.until, now)
+  const kind = classOf(failed[0].result)
+  switch (kind) {
+    // The scope's owner may write at a replica that was not asked. `mark_too_high` needs action if the mark is wrong.
+    case 'stale':
+    // `api_unreachable` has this result, and also knows of later reads.
+    case 'unreachable':
+      return false
+    case 'busy':
+      return goesOn && streak.until - streak.since > longestWaitMs(config)
+    case 'unavailable':
+      return goesOn
+    case 'outage':
+      return hasLasted(streak) || isFailingNow(streak, evidence)
+    case 'error':
+      return streak.count >= FAILURES_IN_A_ROW
+    case 'resource':
+      return areMany && !hasEverWorked
+    case 'refusal':
+      return areMany
+    default:
+      return kind satisfies never
+  }
+}
+
+/** A restart of the API causes these. */
+const OUTAGES: ReadonlySet<string> = new Set(['reset', 'timeout', '502', '503', '504'])
+
+/** These statuses are about one resource. A job that works may get many of them. */
+const OF_RESOURCE: ReadonlySet<string> = new Set(['404', '409', '410', '412'])
+
+function classOf(result: string) {
+  if (result === 'busy' || result === 'unavailable' || result === 'unreachable') return result
+  if (STALE.has(result)) return 'stale'
+  if (OUTAGES.has(result)) return 'outage'
+  if (OF_RESOURCE.has(result)) return 'resource'
+  return Number(result) >= 500 ? 'error' : 'refusal'
+}
+
+function isOfApi(result: string): boolean {
+  return Number(result) > 0 || OUTAGES.has(result) || result === 'unreachable'
+}
+
+function toFinding({ recent, reason, needsAction }: Trouble, evidence: Recorded): Finding {
+  const failed = recent.filter((one) => !hasWorked(one))
+  const { count, since, until } = streakOf(failed)
+  const replicas = unique(recent.map(({ replica }) => replica))
+  const isOfOneReplica = evidence.reports.length > 1 && replicas.length === 1
+  const routes = routesOf(failed)
+  const facts = {
+    severity: needsAction ? 'action' : 'warning',
+    count,
+    writes: countOf(recent),
+    since: isoTime(since),
+    until: isoTime(until),
+    reason,
+    reasons: countReasons(failed),
+    ...(isOfOneReplica &&
+      (replicas[0] === undefined ? { isLocal: true } : { replica: replicas[0] })),
+  } as const
+  if (isOfApi(reason)) return { kind: 'writes_failing', routes, ...facts }
+  const [route = NO_ROUTE] = routes
+  const groups = routeRecords(evidence)
+    .flatMap(({ rows }) => rows)
+    .filter((group) => group.route === route && group.handling === 'refused')
+    .filter((group) => group.reason === reason && group.until >= since)
+    .filter(({ example }) => route !== NO_ROUTE || example.hasToken)
+  const senders = unique(groups.map(({ example }) => example.sender)).slice(0, NAMED_SENDERS)
+  const writers = writersOf(groups).slice(0, NAMED_SENDERS)
+  return { kind: 'writes_refused', route, senders, writers, ...facts }
+}
+
+/** The most frequent comes first. */
+function countReasons(failed: Writes): { reason: string; count: number }[] {
+  return groupBy(failed, ({ result }) => result)
+    .map((same) => ({ reason: same[0].result, count: countOf(same) }))
+    .sort((a, b) => b.count - a.count)
+}
+
+function routesOf(writes: Writes): string[] {
+  return unique(writes.map(({ route }) => route))
+}
+
+function hasWorked({ result }: CountedWrite): boolean {
+  return result === WORKED
+}
+
+function countOf(writes: Writes): number {
+  return sumBy(writes, ({ count }) => count)
+}

@@ -1,0 +1,185 @@
+/** Findings about the writes that were refused, or would be if their route enforced. Pure. */
+import { groupBy, maxBy, roundRobin, sumBy, unique } from '../../base/lists.ts'
+import { isReadOnly, readingWord } from '../../base/methods.ts'
+import { MAX_SUGGESTIONS } from '../suggest/draft.ts'
+import { suggestPassing } from '../suggest/reads.ts'
+import { suggestRoutes } from '../suggest/suggest.ts'
+import { requestKey, senderKey } from '../records/passed.ts'
+import { hasUnlisted, routeKey } from '../records/refusal-table.ts'
+import {
+  CHECK_FAILED,
+  OVERLAPPED,
+  STALE,
+  TRANSIENT,
+  type Example,
+  type Mode,
+  type RefusalGroup,
+} from '../records/types.ts'
+import {
+  isoTime,
+  isRecent,
+  lastTimes,
+  routeRecords,
+  showExample,
+  writersOf,
+  type Evidence,
+} from './evidence.ts'
+import type { Finding, NoRoute, PossibleRead, Refusals, Severity, WriteExample } from './finding.ts'
+import { NAMED_SENDERS } from './streaks.ts'
+import { withoutMisjudged } from './wrong-marks.ts'
+
+type Judged = RefusalGroup & {
+  readonly severity: Severity
+  /** The same request has since come in a form that would pass, from any sender. */
+  readonly hasPassed: boolean
+}
+type Alike = readonly [Judged, ...Judged[]]
+
+export function* judgeRefusals(evidence: Evidence): Iterable<Finding> {
+  const modes = new Set(evidence.config.routes.map(({ mode }) => mode))
+  const onlyObserves =
+    evidence.config.observe !== undefined || (modes.has('observe') && !modes.has('enforce'))
+  const passedAt = lastTimes(evidence.reports.flatMap(({ records }) => records.passed ?? []))
+  const hasPassed = (group: RefusalGroup, key: string) =>
+    isCorrectable(group) && (passedAt.get(key) ?? 0) > group.until
+  const groups = routeRecords(evidence).flatMap(({ rows, mode }) =>
+    rows
+      .filter(({ until }) => isRecent(until, evidence.now))
+      // `recent-writes.ts` judges whether refused stale writes are the fence at work.
+      .filter(({ handling, reason }) => handling !== 'refused' || !STALE.has(reason))
+      .filter((group) => hasUnlisted(group) || !hasPassed(group, senderKey(group.example)))
+      .map((group) => ({ ...group, hasPassed: hasPassed(group, requestKey(group.example)) }))
+      .map((group) => ({ ...group, severity: severityOf(group, mode, onlyObserves) })),
+  )
+  const keyOf = (group: Judged) =>
+    [routeKey(group), group.reason, group.handling, group.severity].join(' ')
+  for (const alike of groupBy(withoutMisjudged(groups, evidence.stale), keyOf))
+    yield alike[0].reason === 'unmatched' ? noRoute(alike, evidence) : refusals(alike, evidence)
+}
+
+/** A stale or overlapping write may have done harm, which no later write undoes. */
+function isCorrectable({ handling, reason }: RefusalGroup): boolean {
+  return handling === 'observed' && reason !== 'stale' && reason !== OVERLAPPED
+}
+
+/** A write needs action while it is let through that enforcing would stop. `recent-writes.ts` judges real refusals. */
+function severityOf(
+  group: Omit<Judged, 'severity'>,
+  mode: Mode | undefined,
+  onlyObserves: boolean,
+): Severity {
+  // The write was refused, but a proxy with such a bug must not say that all is well.
+  if (group.reason === CHECK_FAILED) return 'warning'
+  // Its sender expects a fence.
+  if (group.handling === 'passed' && group.reason === 'unmatched' && group.example.hasToken)
+    return 'warning'
+  if (group.handling !== 'observed' || TRANSIENT.has(group.reason)) return 'note'
+  // An ambiguous write is forwarded on any route, as long as none enforces.
+  const isStillForwarded = mode === 'observe' || (onlyObserves && group.reason !== 'unmatched')
+  if (!isStillForwarded) return 'note'
+  // The job may run elsewhere each time, or the other sender may be another job.
+  return group.hasPassed && !hasUnlisted(group) ? 'warning' : 'action'
+}
+
+/** A reader has no token, and its path need not name a scope. */
+const OF_READERS: ReadonlySet<string> = new Set(['missing', 'ambiguous', 'unscoped'])
+
+function refusals(groups: Alike, evidence: Evidence): Refusals {
+  const [{ route, reason }] = groups
+  const kind =
+    reason === 'stale'
+      ? 'stale_forwarded'
+      : reason === OVERLAPPED
+        ? 'writes_overlapped'
+        : 'refusals'
+  const readingMethods = unique(groups.map(({ example }) => example.method)).filter(isReadOnly)
+  // A token without its name is a writer's mistake.
+  const readers = groups.filter(({ example }) => reason !== 'unscoped' || !example.hasToken)
+  const reads = OF_READERS.has(reason) ? findReads(readers, evidence) : []
+  const uncorrected = isCorrectable(groups[0]) ? findUncorrected(groups) : undefined
+  return { kind, route, reason, readingMethods, reads, uncorrected, ...factsOf(groups) }
+}
+
+const MAX_UNCORRECTED = 20
+
+function findUncorrected(groups: Alike): WriteExample[] {
+  const open = groups.filter(({ hasPassed }) => !hasPassed)
+  const distinct = groupBy(open, ({ example }) => `${example.sender}\n${requestKey(example)}`).map(
+    ([group]) => group.example,
+  )
+  const programOf = ({ sender, userAgent }: Example) => `${sender}\n${userAgent}`
+  // The programs take turns, so that one with many paths hides no other.
+  return roundRobin(groupBy(distinct, programOf).flat(), programOf)
+    .slice(0, MAX_UNCORRECTED)
+    .map((example) => showExample(example))
+}
+
+/** Verifying a suggestion takes time on the event loop. The other writes get theirs once these have a route. */
+const SUGGESTED_FOR = 60
+
+function noRoute(groups: Alike, evidence: Evidence): NoRoute {
+  const { config } = evidence
+  // The first routes cover every request. Whether one reads is asked afterwards.
+  const reads = config.routes.length > 0 ? findReads(groups, evidence) : []
+  const examples = groups
+    .toSorted((a, b) => b.count - a.count)
+    .slice(0, SUGGESTED_FOR)
+    .map(({ example }) => example)
+    .filter(({ method }) => !isReadOnly(method) || reads.every((read) => read.method !== method))
+  const { routes, replacement, unroutable } = suggestRoutes(examples, config)
+  const [first] = unroutable
+  return {
+    kind: 'no_route',
+    suggestions: routes,
+    replacement,
+    isEnforcing: config.routes.some(({ mode }) => mode === 'enforce'),
+    hasTokens: groups.some(({ example }) => example.hasToken),
+    reads,
+    unroutable: first && {
+      method: first.write.method,
+      path: first.write.path,
+      detail: first.detail,
+    },
+    ...factsOf(groups),
+  }
+}
+
+function findReads(
+  groups: readonly RefusalGroup[],
+  { config, routes, reports }: Evidence,
+): PossibleRead[] {
+  const withToken = new Set(reports.flatMap(({ records }) => records.readsWithToken ?? []))
+  const reads = groups
+    .map(({ example }) => ({ ...example, word: readingWord(example.method, example.path) }))
+    .filter(({ word, isUpgrade }) => word !== undefined && !isUpgrade)
+    .slice(0, SUGGESTED_FOR)
+    .flatMap((example) => {
+      const { method, path, word = '' } = example
+      const suggestion = suggestPassing(
+        example,
+        example.hasToken || withToken.has(word),
+        config,
+        routes,
+      )
+      return suggestion === undefined ? [] : { method, path, suggestion }
+    })
+  return groupBy(reads, ({ suggestion }) => suggestion.route)
+    .map(([first]) => first)
+    .slice(0, MAX_SUGGESTIONS)
+}
+
+function factsOf(groups: Alike) {
+  // Methods that only read have a remedy of their own.
+  const writes = groups.filter(({ example }) => !isReadOnly(example.method))
+  const named = writes.length > 0 ? writes : groups
+  const { severity, handling, example } = writes[0] ?? groups[0]
+  return {
+    severity,
+    handling,
+    count: sumBy(groups, ({ count }) => count),
+    until: isoTime(maxBy(groups, ({ until }) => until).until),
+    senders: unique(named.map((group) => group.example.sender)).slice(0, NAMED_SENDERS),
+    writers: writersOf(named).slice(0, NAMED_SENDERS),
+    example: showExample(example),
+  }
+}

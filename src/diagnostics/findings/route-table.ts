@@ -1,0 +1,137 @@
+/** Merges the records of all replicas into the table of routes. Pure. */
+import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
+import { modeOfOtherRoutes } from '../records/route-record.ts'
+import { routeKey, shapeOf } from '../records/refusal-table.ts'
+import {
+  LISTED_MS,
+  NO_ROUTE,
+  OTHER_ROUTES,
+  type Mode,
+  type RouteRecord,
+  type RefusalGroup,
+} from '../records/types.ts'
+import { isoTime, routeRecords, showExample, type Recorded } from './evidence.ts'
+import type { RefusalView, RouteView } from './finding.ts'
+
+/** Routes without a write are listed only until the table has this many. */
+export const MAX_IDLE_ROUTES = 20
+
+type Listed = Omit<RefusalGroup, 'route' | 'isPass' | 'placement'>
+type Current = RouteRecord & { readonly mode: Mode }
+
+/** In the order of the configuration. Writes without a route come last. */
+export function createRouteTable(evidence: Recorded): RouteView[] {
+  const { config, now } = evidence
+  const records = routeRecords(evidence)
+    .filter((record) => countWrites(record) + record.rows.length > 0)
+    .map((record): Current => {
+      const { mode, isPass } = record
+      if (mode !== undefined) return { ...record, mode }
+      return { ...record, route: OTHER_ROUTES, mode: modeOfOtherRoutes(config.routes, isPass) }
+    })
+  const used = groupBy(records, (record) => `${record.mode} ${routeKey(record)}`)
+  const table = used.map((group) => mergeRoute(group, now, config.history.keepMs))
+  const listed = new Set(records.map(routeKey))
+  for (const { path: route, mode } of config.routes) {
+    if (table.length >= MAX_IDLE_ROUTES) break
+    const key = keyOf(route, mode)
+    if (!listed.has(key))
+      table.push({ route, mode, writes: 0, fenced: 0, results: [], refusals: [] })
+    listed.add(key)
+  }
+  // Reversed, so that the first of several routes with one path counts.
+  const places = new Map(
+    config.routes.map(({ path, mode }, i) => [keyOf(path, mode), i] as const).reverse(),
+  )
+  const placeOf = ({ route, mode }: RouteView) =>
+    places.get(keyOf(route, mode)) ?? config.routes.length + Number(route === NO_ROUTE)
+  const declared = new Map(
+    config.routes.flatMap(({ path, declare }) => (declare ? [[path, declare] as const] : [])),
+  )
+  return table
+    .sort((a, b) => placeOf(a) - placeOf(b))
+    .map((view) => ({
+      ...view,
+      declare: view.mode === 'pass' ? undefined : declared.get(view.route),
+    }))
+}
+
+function keyOf(route: string, mode: Mode): string {
+  return routeKey({ route, isPass: mode === 'pass' })
+}
+
+export function countWrites({ results }: RouteRecord): number {
+  return sumBy(Object.values(results), (count) => count)
+}
+
+/** A replica of 0.3.0 sends details that are older than `keepMs`. */
+function mergeRoute(
+  records: readonly [Current, ...Current[]],
+  now: number,
+  keepMs: number,
+): RouteView {
+  const [{ route, mode }] = records
+  const results = groupBy(
+    records.flatMap((record) => Object.entries(record.results)),
+    ([result]) => result,
+  )
+    .map((entries) => ({ result: entries[0][0], count: sumBy(entries, ([, count]) => count) }))
+    .filter(({ count }) => count > 0)
+  const last = (time: 'lastSuccessAt' | 'lastFailureAt') => {
+    const at = maxBy(records, (record) => record[time])[time]
+    return at === 0 ? undefined : isoTime(at)
+  }
+  const slowest = maxBy(
+    records.flatMap((record) => record.slowest).filter(({ at }) => now - at <= keepMs),
+    (write) => write.durationMs,
+  )
+  const groups = records.flatMap(({ rows, dropped = [] }) => [
+    ...rows.map((group) =>
+      now - group.until > Math.min(keepMs, LISTED_MS) ? withoutDetails(group) : group,
+    ),
+    ...dropped.map(withoutDetails),
+  ])
+  return {
+    route,
+    mode,
+    writes: sumBy(records, countWrites),
+    fenced: sumBy(records, ({ fenced }) => fenced),
+    results,
+    since: isoTime(maxBy(records, ({ since }) => -since).since),
+    lastSuccessAt: last('lastSuccessAt'),
+    lastFailureAt: last('lastFailureAt'),
+    slowest: slowest && { durationMs: slowest.durationMs, example: showExample(slowest.example) },
+    refusals: groupBy(groups, groupKey).map(mergeGroups),
+  }
+}
+
+function withoutDetails(refusals: Omit<Listed, 'rest' | 'example'>): Listed {
+  const example = { method: '', path: '', sender: '', isUpgrade: false, hasToken: false }
+  return { ...refusals, rest: 'senders', example }
+}
+
+function groupKey({
+  reason,
+  handling,
+  rest,
+  example: { method, path, sender, userAgent },
+}: Listed): string {
+  const what = rest === undefined ? [method, shapeOf(path), userAgent] : []
+  return JSON.stringify([reason, handling, rest, rest === 'senders' ? '' : sender, what])
+}
+
+function mergeGroups(groups: readonly [Listed, ...Listed[]]): RefusalView {
+  const { reason, handling, rest, example, until } = maxBy(groups, (group) => group.until)
+  return {
+    reason,
+    handling,
+    method: example.method,
+    path: shapeOf(example.path),
+    sender: example.sender,
+    userAgent: example.userAgent,
+    isRest: rest !== undefined,
+    count: sumBy(groups, ({ count }) => count),
+    since: isoTime(maxBy(groups, ({ since }) => -since).since),
+    until: isoTime(until),
+  }
+}

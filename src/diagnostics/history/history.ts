@@ -1,0 +1,143 @@
+import type { Sender } from '../../base/sender.ts'
+import type { Token } from '../../base/token.ts'
+
+/**
+ * A record of owners, refusals and manual changes, used only for diagnosis. It never delays a write. If the disk
+ * is slow or full, entries are lost.
+ */
+export interface History {
+  /**
+   * Records an event. Returns at once, and never throws. Events in the same minute with the same scope, token,
+   * holder and result become one entry with a count. Except for accepted writes, they must also have the same
+   * address and client certificate.
+   *
+   * `sender` is called synchronously or not at all. An entry starts with its first request, and is updated to a
+   * recent one.
+   */
+  note(happened: NewEvent, sender?: () => Sender): void
+
+  /** Newest first, including entries that are not written yet. Rejects with a `HistoryError`. */
+  find(query: HistoryQuery): Promise<HistoryEntry[]>
+
+  /** Undefined if nothing outlasts the process. */
+  readonly records?: RecordFile
+
+  /** Flushes pending entries, for at most a second. */
+  close(): Promise<void>
+}
+
+/** Stores the text of `src/diagnostics/records/` beside the entries. Both methods reject with a `HistoryError`. */
+export interface RecordFile {
+  load(name: string): Promise<string | undefined>
+  save(name: string, text: string): Promise<void>
+}
+
+/** How the history is impaired. `historyUnwritable` and `diskFull` end with the next successful write. */
+export type HistoryTrouble = 'historyUnwritable' | 'diskFull' | 'historyOff' | 'historyReset'
+
+/** The history cannot be read. `message` tells an operator why. */
+export class HistoryError extends Error {
+  override readonly name = 'HistoryError'
+}
+
+/**
+ * The names are those of the log's events. `write` and `write_passed` are not logged. Add no name: `show` of 0.2.0
+ * fails on an entry that it does not know, and replicas read each other's entries.
+ */
+export const HISTORY_EVENTS = [
+  'started',
+  'stopped',
+  'reloaded',
+  /**
+   * Writes of the owner that got an upstream response. With the `result` `overlapped`: an observed write was still
+   * open when a newer owner's began.
+   */
+  'write',
+  /** The scope has its first mark, or a newer one. */
+  'takeover',
+  'lease_granted',
+  'lease_expired',
+  'lease_released',
+  'lease_abandoned',
+  /** A client requested a lease that another client holds. `result` is `left` if it disconnected. */
+  'lease_refused',
+  'stale_write',
+  'unissued_write',
+  /** Refused for another reason, which is `result`. */
+  'write_refused',
+  /** Waited at the barrier for too long. `result` is `left` if the client gave up first. */
+  'barrier_timeout',
+  'superseded',
+  'outcome_unknown',
+  /** Manual overrides. */
+  'released_by_hand',
+  'raised_by_hand',
+  'reset_by_hand',
+  /**
+   * Events were dropped by the rate limit, or because the disk failed. `count` is their number. `result` is their
+   * type, unless there were several.
+   */
+  'left_out',
+  /** A write took longer than its route's `settle`. */
+  'settle_too_short',
+  /** A write was forwarded although it has no route or no usable token. `result` is the reason. */
+  'write_passed',
+] as const
+
+export type HistoryEvent = (typeof HISTORY_EVENTS)[number]
+
+export interface NewEvent {
+  readonly event: HistoryEvent
+  /** The route's label. */
+  readonly route?: string | undefined
+  readonly scope?: string | undefined
+  readonly token?: Token | undefined
+  /** The previous mark of a takeover, or the higher mark that caused a refusal. */
+  readonly mark?: Token | undefined
+  /** Who holds, held or wants the lease. */
+  readonly holder?: string | undefined
+  /** The reason of a refusal or of an unknown outcome. */
+  readonly result?: string | undefined
+  /** For a manual change, the operator's system user. */
+  readonly by?: string | undefined
+}
+
+/** An entry as queries return it. All values are JSON. */
+export interface HistoryEntry {
+  readonly event: HistoryEvent
+  /** The first of `count`, as ISO 8601. */
+  readonly at: string
+  /** The last of them. */
+  readonly until: string
+  readonly count: number
+  readonly route?: string
+  readonly scope?: string
+  readonly token?: string
+  readonly mark?: string
+  readonly holder?: string
+  readonly result?: string
+  readonly by?: string
+  readonly requestId?: string
+  readonly remote?: string
+  /** The identity in the client's certificate. */
+  readonly client?: string
+  readonly traceId?: string
+  readonly method?: string
+  /** Without its query. */
+  readonly path?: string
+  /** The replica that recorded it, unless it is the responding one. */
+  readonly replica?: string
+}
+
+export interface HistoryQuery {
+  readonly scope?: string
+  readonly events?: readonly HistoryEvent[]
+  /** A case-insensitive substring of a scope, holder, client name or address. */
+  readonly text?: string
+  /** Entries that end at this time or later, in ms since 1970. */
+  readonly since?: number
+  /** Entries that begin before this time. */
+  readonly before?: number
+  /** At most 1000 are found. */
+  readonly limit: number
+}

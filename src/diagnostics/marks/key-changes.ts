@@ -1,0 +1,65 @@
+/** Notices that an SQLite store has another sealing key than at the last start. No token of the earlier key can pass. */
+import { createHash, randomBytes } from 'node:crypto'
+import * as z from 'zod'
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import type { Config } from '../../config/config.ts'
+import { KEY_BYTES, type Store } from '../../core/store/store.ts'
+import type { History } from '../history/history.ts'
+import { SavedState } from './saved-state.ts'
+
+/** Times are ms since 1970. */
+const SEALING_KEY = z.object({
+  digest: z.string(),
+  /** The last start on a restored store. */
+  since: z.int().min(0),
+  /** The last start with a new key. */
+  changedAt: z.int().min(0).default(0),
+})
+
+type SealingKey = z.infer<typeof SEALING_KEY>
+
+/** Whether only the tokens that this store has sealed for a scope can pass in it. */
+export function hasOnlySealedTokens({ leases, legacy }: Config): boolean {
+  return leases !== undefined && !legacy.includes('bare-tokens')
+}
+
+export class KeyChanges {
+  readonly #store: Store
+  readonly #saved: SavedState<SealingKey>
+  #key: SealingKey | undefined
+
+  constructor(store: Store, history: History) {
+    this.#store = store
+    this.#saved = new SavedState(history, 'sealing key', SEALING_KEY)
+  }
+
+  /**
+   * The tokens from before this time need no marks. After a restore, that holds at once. A store without marks has a
+   * new key too, but nobody has restored it, so its loss is reported for 26 hours.
+   */
+  get since(): number {
+    if (this.#key === undefined) return 0
+    const { since, changedAt } = this.#key
+    return Date.now() - changedAt < NIGHTLY_MS ? since : Math.max(since, changedAt)
+  }
+
+  /** Rejects if the store or the history fails. */
+  async check(startedAt: number): Promise<void> {
+    const [saved, key] = await Promise.all([
+      this.#saved.load(),
+      this.#store.sealingKey(randomBytes(KEY_BYTES)),
+    ])
+    const digest = createHash('sha256').update(key).digest('base64url').slice(0, 12)
+    const before = saved ?? { digest, since: 0, changedAt: 0 }
+    if (before.digest === digest) this.#key = before
+    else {
+      const isRestored = (await this.#store.count()) > 0
+      this.#key = { digest, since: isRestored ? startedAt : before.since, changedAt: startedAt }
+    }
+    this.#saved.save(this.#key)
+  }
+
+  stop(): void {
+    this.#saved.keep()
+  }
+}

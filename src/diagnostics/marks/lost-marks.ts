@@ -1,0 +1,206 @@
+/**
+ * Compares the store with the history, which outlives a deleted, replaced or restored store.
+ *
+ * A loss is reported until every scope in the history is protected again: its mark has reached its highest token, or
+ * a resume has put the floor above that token. A write in a new generation protects only its own scope.
+ */
+import type { PossibleLoss } from '../findings/evidence.ts'
+import type { Conditions } from '../../base/conditions.ts'
+import { groupBy } from '../../base/lists.ts'
+import { formatToken, parseToken } from '../../base/token.ts'
+import type { Config } from '../../config/config.ts'
+import { isMarker } from '../../core/store/metadata.ts'
+import type { SharedStore, Store } from '../../core/store/store.ts'
+import type { History, HistoryEntry, HistoryQuery } from '../history/history.ts'
+import type { Recorder } from '../records/recorder.ts'
+import { hasOnlySealedTokens, KeyChanges } from './key-changes.ts'
+import {
+  COMPARED_SCOPES,
+  findTooLow,
+  HISTORY_PAGE,
+  LowMarks,
+  OF_MARKS,
+  type Expected,
+} from './low-marks.ts'
+import { mayBeReset, PossibleResets, type LowMark } from './possible-resets.ts'
+
+export interface LostMarksDependencies {
+  readonly store: Store
+  readonly history: History
+  readonly recorder: Pick<Recorder, 'lostMarks'>
+  readonly conditions: Conditions
+  readonly config: () => Config
+}
+
+/** An entry whose token was the mark. */
+interface Use extends Expected {
+  readonly until: number
+  readonly isGrant: boolean
+}
+
+/** The highest token of a scope, and all its uses. */
+interface Used extends Expected {
+  readonly uses: readonly Use[]
+}
+
+/** Such an entry follows a change of the mark. */
+const OF_CHANGES = OF_MARKS.filter((event) => event !== 'write')
+
+/** With a shared store, each `status` reads this many marks. */
+const SAMPLED_SCOPES = 20
+
+const RECOVERY =
+  'To lock old owners out, give the workers and token.max a new generation, and then run "fencing-proxy store resume"; "fencing-proxy status" has the steps'
+
+/** Times are ms since 1970. One call at a time. The methods reject if the store or the history fails. */
+export class LostMarksCheck {
+  readonly #dependencies: LostMarksDependencies
+  readonly #isShared: boolean
+  readonly #keyChanges: KeyChanges
+  readonly #resets: PossibleResets
+  readonly #startedAt = Date.now()
+  #isCompared = false
+  /** The scopes of a known loss, from the entries since that time. */
+  #lost: { readonly since: number; readonly marks: LowMarks<Used> } | undefined
+
+  /** `name` tells apart the proxies that share a data directory. */
+  constructor(dependencies: LostMarksDependencies, name: string) {
+    const { store, history, config } = (this.#dependencies = dependencies)
+    this.#isShared = config().store.type !== 'sqlite'
+    this.#keyChanges = new KeyChanges(store, history)
+    this.#resets = new PossibleResets(history, name)
+  }
+
+  get possibleLosses(): PossibleLoss[] {
+    return this.#resets.unexplained
+  }
+
+  /** The first call compares the store with the history of earlier runs. Later calls drop the scopes that are protected. */
+  async check(): Promise<void> {
+    if (!this.#isCompared) {
+      if (this.#isShared) await this.#resets.load()
+      else if (hasOnlySealedTokens(this.#dependencies.config()))
+        await this.#keyChanges.check(this.#startedAt)
+      const query = { events: OF_MARKS, before: this.#startedAt, limit: HISTORY_PAGE }
+      this.#isCompared = await this.#compare(query)
+    }
+    await this.#recheck()
+  }
+
+  /** For a shared store, which other programs can change while the proxy runs. */
+  async compareSample(): Promise<void> {
+    if (!this.#isCompared) return
+    await this.#compare({ events: OF_CHANGES, before: Date.now(), limit: SAMPLED_SCOPES })
+  }
+
+  stop(): void {
+    this.#keyChanges.stop()
+    this.#resets.stop()
+  }
+
+  /** A replica that starts meanwhile refuses writes, so the missing marks do no harm. */
+  async #isMigrating(): Promise<boolean> {
+    if (!this.#isShared) return false
+    const { sessions } = await (this.#dependencies.store as SharedStore).inspect()
+    return sessions.some(isMarker)
+  }
+
+  /** Returns false if the comparison has to wait for a migration. */
+  async #compare(query: HistoryQuery & { readonly before: number }): Promise<boolean> {
+    const { store, history, recorder } = this.#dependencies
+    // The entries from before a known loss would report it again.
+    const since = Math.max(this.#keyChanges.since, (recorder.lostMarks?.at ?? 0) + 1)
+    const used = usedIn(await history.find({ ...query, since }), this.#resets.judgedUntil())
+    if (used.length === 0) return true
+    if (await this.#isMigrating()) return false
+    const low = await findTooLow(store, used.slice(0, COMPARED_SCOPES))
+    if (low.length > 0) await this.#report(low.map(describeLow), query.before)
+    return true
+  }
+
+  async #report(low: readonly LowMark[], at: number): Promise<void> {
+    const { issueFloor } = await this.#dependencies.store.maintenance.status()
+    const lost = low.filter((one) => !this.#isShared || !mayBeReset(one, issueFloor !== undefined))
+    if (lost.length > 0) this.#reportLost(lost, at)
+    else this.#reportPossible(low, at)
+  }
+
+  #reportLost(lost: readonly LowMark[], at: number): void {
+    this.#lost = undefined
+    this.#publish(lost, at)
+    this.#warn(
+      lost,
+      'the history knows higher tokens than the store, and no reset or prune explains that: marks were lost, so stale tokens can pass again',
+    )
+  }
+
+  #reportPossible(low: readonly LowMark[], at: number): void {
+    this.#warn(
+      this.#resets.add(low, at),
+      'the history knows higher tokens than the store, and this replica cannot tell whether a reset on another machine explains that. If none does, marks were lost, so stale tokens can pass again',
+    )
+  }
+
+  #warn([first]: readonly { readonly scope: string }[], what: string): void {
+    if (first === undefined) return
+    const { log } = this.#dependencies.conditions
+    log.warn({ event: 'store_warning', scope: first.scope }, `${what}. ${RECOVERY}`)
+  }
+
+  async #recheck(): Promise<void> {
+    const { store, recorder, config } = this.#dependencies
+    await this.#resets.recheck(store, config().history.keepMs)
+    const known = recorder.lostMarks
+    if (known === undefined) return
+    const { since } = this.#keyChanges
+    if (this.#lost?.since !== since) this.#lost = { since, marks: this.#listLost(since) }
+    this.#publish(await this.#lost.marks.recheck(), known.at)
+  }
+
+  #listLost(since: number): LowMarks<Used> {
+    const { store, history } = this.#dependencies
+    const judgedUntil = this.#resets.judgedUntil()
+    return new LowMarks<Used>({
+      history,
+      query: { events: OF_MARKS, since },
+      maxEntries: Infinity,
+      expect: (entries) => usedIn(entries, judgedUntil),
+      keepLow: (used) => findTooLow(store, used),
+    })
+  }
+
+  #publish(lost: readonly Expected[], at: number): void {
+    const [first] = lost
+    this.#dependencies.recorder.lostMarks = first && {
+      at,
+      scopes: lost.length,
+      scope: first.scope,
+      token: formatToken(first.token),
+    }
+  }
+}
+
+/**
+ * The highest token of each scope counts, because a lower one may have passed after a loss. A reset explains all before
+ * it, so it is added to `judgedUntil`, for the older entries. `entries` are the newest first.
+ */
+function usedIn(entries: readonly HistoryEntry[], judgedUntil: Map<string, number>): Used[] {
+  const uses: Use[] = []
+  for (const { event, scope, token: text = '', until: time } of entries) {
+    const [token, until] = [parseToken(text), Date.parse(time)]
+    if (scope === undefined || token === undefined) continue
+    if (until <= (judgedUntil.get(scope) ?? 0)) continue
+    uses.push({ scope, token, until, isGrant: event === 'lease_granted' })
+    if (event === 'reset_by_hand') judgedUntil.set(scope, until)
+  }
+  return groupBy(uses, ({ scope }) => scope).map((ofScope) => {
+    const { scope, token } = ofScope.reduce((a, b) => (b.token > a.token ? b : a))
+    return { scope, token, uses: ofScope }
+  })
+}
+
+function describeLow({ scope, token, uses, stored }: Used & Pick<LowMark, 'stored'>): LowMark {
+  const higher = uses.filter((use) => stored === undefined || use.token > stored.mark)
+  const usedAt = Math.max(...higher.map(({ until }) => until))
+  return { scope, token, stored, usedAt, isBelowGrant: higher.some(({ isGrant }) => isGrant) }
+}

@@ -1,0 +1,99 @@
+/** Marks that are lower than the history expects, so that old owners can write. For lost marks and renamed scopes. */
+import type { Token } from '../../base/token.ts'
+import { impliedMark } from '../../core/store/maintenance.ts'
+import { batches } from '../../core/store/pages.ts'
+import type { MarkRow, Store } from '../../core/store/store.ts'
+import type { History, HistoryEntry, HistoryQuery } from '../history/history.ts'
+
+/** A scope, and the token that its mark must reach. */
+export interface Expected {
+  readonly scope: string
+  readonly token: Token
+}
+
+/** The token of such an entry was the mark at its time. */
+export const OF_MARKS = [
+  'takeover',
+  'lease_granted',
+  'write',
+  'raised_by_hand',
+  'reset_by_hand',
+] as const
+
+/** How many scopes are compared at a time. */
+export const COMPARED_SCOPES = 200
+
+/** How many entries are read at a time. */
+export const HISTORY_PAGE = 1_000
+
+/** A shared store queues its reads, and each has a timeout. */
+const READS_AT_ONCE = 20
+
+/** Those of `expected` whose scope admits a lower token, each with its stored mark. Rejects with a `StoreError`. */
+export async function findTooLow<T extends Expected>(
+  store: Store,
+  expected: readonly T[],
+): Promise<(T & { readonly stored: MarkRow | undefined })[]> {
+  if (expected.length === 0) return []
+  const { floor } = await store.maintenance.status()
+  const aboveFloor = expected.filter(({ token }) => floor === undefined || token > floor)
+  const read = async (one: T) => ({ ...one, stored: await store.read(one.scope) })
+  const found = []
+  for (const batch of batches(aboveFloor, READS_AT_ONCE))
+    found.push(...(await Promise.all(batch.map(read))))
+  // Read again, so that the floors cover every mark that was pruned meanwhile.
+  const floors = await store.maintenance.status()
+  return found.filter(({ token, stored }) => {
+    const mark = stored?.mark ?? impliedMark(token, floors)
+    return mark === undefined || mark < token
+  })
+}
+
+interface Search<T> {
+  readonly history: History
+  readonly query: Required<Pick<HistoryQuery, 'events' | 'since'>>
+  readonly maxEntries: number
+  /** What a page of the history expects. Gets each page once, the newest first. Pages overlap a little. */
+  readonly expect: (entries: readonly HistoryEntry[]) => readonly T[]
+  /** Keeps those in which an old owner would still pass. */
+  readonly keepLow: (expected: readonly T[]) => Promise<readonly T[]>
+}
+
+/**
+ * The scopes of one finding. A recheck must be cheap, so only the most recently used are listed. When all of them are
+ * protected, the search goes further back in the history.
+ */
+export class LowMarks<T> {
+  readonly #search: Search<T>
+  #listed: readonly T[] = []
+  /** The rest of the last page. */
+  #unlisted: T[] = []
+  #before = Number.MAX_SAFE_INTEGER
+  #entriesLeft: number
+
+  constructor(search: Search<T>) {
+    this.#search = search
+    this.#entriesLeft = search.maxEntries
+  }
+
+  /** Empty only if all scopes are protected. If the store or the history fails, it rejects and can be repeated. */
+  async recheck(): Promise<readonly T[]> {
+    for (;;) {
+      this.#listed = await this.#search.keepLow(this.#listed)
+      if (this.#listed.length > 0) return this.#listed
+      if (this.#unlisted.length > 0) this.#listed = this.#unlisted.splice(0, COMPARED_SCOPES)
+      else if (this.#entriesLeft > 0) await this.#readPage()
+      else return []
+    }
+  }
+
+  async #readPage(): Promise<void> {
+    const { history, query, expect } = this.#search
+    const page = await history.find({ ...query, before: this.#before, limit: HISTORY_PAGE })
+    this.#unlisted = [...expect(page)]
+    const last = page[HISTORY_PAGE - 1]
+    this.#entriesLeft = last === undefined ? 0 : this.#entriesLeft - HISTORY_PAGE
+    // More entries may have begun in the same millisecond as the last.
+    if (last !== undefined) this.#before = Math.min(Date.parse(last.at) + 1, this.#before - 1)
+  }
+}

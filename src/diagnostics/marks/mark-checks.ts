@@ -1,0 +1,71 @@
+/** Runs the checks for what can lose marks in silence: at the start, after a reload, and when `status` or a scrape asks. */
+import type { PossibleLoss } from '../findings/evidence.ts'
+import { ignoreStoreError } from '../../core/store/store.ts'
+import { HistoryError } from '../history/history.ts'
+import { LostMarksCheck, type LostMarksDependencies } from './lost-marks.ts'
+import { RenameCheck, type RenameDependencies } from './renamed-scopes.ts'
+
+export type MarkCheckDependencies = LostMarksDependencies & RenameDependencies
+
+/** No method rejects for a store or history that fails. That is reported elsewhere, and the next call tries again. */
+export class MarkChecks {
+  readonly #lost: LostMarksCheck
+  readonly #renamed: RenameCheck
+  readonly #recorder: MarkCheckDependencies['recorder']
+  readonly #isShared: boolean
+  #isRunning = false
+  #last = Promise.resolve()
+  #sampling: Promise<void> | undefined
+
+  /** `name` tells apart the proxies that share a data directory. */
+  constructor(dependencies: MarkCheckDependencies, name: string) {
+    this.#lost = new LostMarksCheck(dependencies, name)
+    this.#renamed = new RenameCheck(dependencies, name)
+    this.#recorder = dependencies.recorder
+    this.#isShared = dependencies.config().store.type !== 'sqlite'
+    dependencies.conditions.addCheck(() => this.check())
+  }
+
+  get possibleLosses(): PossibleLoss[] {
+    return this.#lost.possibleLosses
+  }
+
+  /** Call it once the records of earlier runs have been read. */
+  start(): Promise<void> {
+    this.#isRunning = true
+    const checked = this.check()
+    // A shared store may not respond yet. A known loss is reported already, and its check can read the whole history.
+    const isLossKnown = this.#recorder.lostMarks !== undefined
+    return this.#isShared || isLossKnown ? Promise.resolve() : checked
+  }
+
+  /** Call it before the history closes. */
+  stop(): void {
+    this.#isRunning = false
+    this.#lost.stop()
+    this.#renamed.stop()
+  }
+
+  /** After its first success, it reads nothing unless the settings are new, or a finding may have ended. */
+  check(): Promise<void> {
+    void this.#inTurn(() => this.#lost.check())
+    return this.#inTurn(() => this.#renamed.check())
+  }
+
+  /** Looks for marks that were deleted or lowered in a shared store. That reads the history, so only `status` asks for it. */
+  async sample(): Promise<void> {
+    if (!this.#isShared) return
+    this.#sampling ??= this.#inTurn(() => this.#lost.compareSample()).then(
+      () => (this.#sampling = undefined),
+    )
+    await this.#sampling
+  }
+
+  #inTurn(task: () => Promise<void>): Promise<void> {
+    return (this.#last = this.#last
+      .then(() => (this.#isRunning ? task() : undefined))
+      .catch((error: unknown) => {
+        if (!(error instanceof HistoryError)) ignoreStoreError(error)
+      }))
+  }
+}

@@ -1,0 +1,86 @@
+/** Starts and stops what belongs to the records: their storage, and the checks of the marks. */
+import { digestModes } from '../core/routing/modes.ts'
+import type { ReplicaReport } from './findings/evidence.ts'
+import { formatAddress } from '../base/address.ts'
+import { within, type Clock } from '../base/clock.ts'
+import { RecordKeeper } from './records/keeper.ts'
+import type { Recorder } from './records/recorder.ts'
+import { createFloorCheck } from './marks/floor-check.ts'
+import { MarkChecks, type MarkCheckDependencies } from './marks/mark-checks.ts'
+
+interface Dependencies extends MarkCheckDependencies {
+  readonly recorder: Pick<Recorder, 'hasChanged' | 'read' | 'restore' | 'lostMarks' | 'belowFloor'>
+  readonly clock: Clock
+}
+
+/** Shorter than the response timeout of other replicas. */
+const READ_WITHIN_MS = 700
+
+/** A check that takes longer shows in the next report. */
+const CHECK_WITHIN_MS = 500
+
+const SLOW = 'the history does not respond in time; check its disk'
+
+export class Recording {
+  readonly #dependencies: Dependencies
+  readonly #keeper: RecordKeeper | undefined
+  readonly #checkFloor: (withinMs: number) => Promise<void>
+  readonly marks: MarkChecks
+  /** Set while the records are still incomplete. */
+  #starting: Promise<void> | undefined
+
+  constructor(dependencies: Dependencies) {
+    const { recorder, history, conditions, config } = (this.#dependencies = dependencies)
+    const warned = (message: string) =>
+      conditions.raise('historyReset', { event: 'history_warning' }, message)
+    const { store, listen } = config()
+    // Only one proxy at a time has an SQLite store. Replicas on one machine differ in their address.
+    const name = store.type === 'sqlite' ? 'sqlite' : formatAddress(listen)
+    this.#checkFloor = createFloorCheck(dependencies)
+    this.#keeper = history.records && new RecordKeeper(recorder, history.records, name, warned)
+    this.marks = new MarkChecks(dependencies, name)
+  }
+
+  /** `storeOpened` is given if the store is not open yet. Nothing waits for the result. */
+  start(storeOpened?: Promise<void>): void {
+    const restored = this.#keeper?.start()
+    if (restored === undefined) return
+    const checked = Promise.all([restored, storeOpened]).then(() => this.marks.start())
+    this.#starting = (storeOpened === undefined ? checked : restored).then(() => {
+      this.#starting = undefined
+    })
+  }
+
+  /** Call it before the history closes. */
+  stop(): void {
+    this.#keeper?.close()
+    this.marks.stop()
+  }
+
+  /** What this replica has seen. Waits a moment for the records of earlier runs. */
+  async report(): Promise<ReplicaReport> {
+    const { clock } = this.#dependencies
+    const [isComplete] = await Promise.all([
+      this.#starting === undefined || within(clock, READ_WITHIN_MS, this.#starting),
+      this.refresh(CHECK_WITHIN_MS),
+      within(clock, CHECK_WITHIN_MS, this.marks.sample()),
+    ])
+    return { ...this.known(), historyTrouble: isComplete ? this.#keeper?.trouble : SLOW }
+  }
+
+  /** Checks what may have changed without an event at this replica. Waits at most `withinMs`. */
+  async refresh(withinMs: number): Promise<void> {
+    await Promise.all([this.#dependencies.conditions.refresh(withinMs), this.#checkFloor(withinMs)])
+  }
+
+  /** The part of the report that is in memory. */
+  known(): ReplicaReport {
+    const { recorder, conditions, config } = this.#dependencies
+    return {
+      records: recorder.read(),
+      modes: digestModes(config()),
+      conditions: conditions.list(),
+      possibleLosses: this.marks.possibleLosses,
+    }
+  }
+}

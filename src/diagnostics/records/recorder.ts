@@ -1,0 +1,349 @@
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { codeOf } from '../../base/errors.ts'
+import { readingWord } from '../../base/methods.ts'
+import type { Outcome } from '../../base/outcome.ts'
+import type { Client } from '../../base/sender.ts'
+import { ownCopy } from '../../base/text.ts'
+import type { RequestHeaders } from '../../http/headers.ts'
+import type { Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
+import { Examples, shorten, withOwnTexts, type Describe, type RecordedWrite } from './examples.ts'
+import { InvalidRequests } from './invalid.ts'
+import { LastSeen } from './last-seen.ts'
+import { adapt } from './adapt.ts'
+import { FloorRefusals } from './below-floor.ts'
+import { DeclaredNames } from './names.ts'
+import { MAX_UNLISTED, requestKey, senderKey } from './passed.ts'
+import { recentOf, RecentRecorder } from './recent.ts'
+import { matchText, type RecordSettings } from './reclassify.ts'
+import { regroup } from './regroup.ts'
+import {
+  addAnswers,
+  addEarlier,
+  continueStreak,
+  countOutcome,
+  countResult,
+  extendStreak,
+} from './route-record.ts'
+import { RefusalTable, routeKey } from './refusal-table.ts'
+import { dispositionOf, isRefusal, resultOf } from './result.ts'
+import { dropDetails } from './retention.ts'
+import { RouteRecords } from './routes.ts'
+import { TimeRecorder } from './times.ts'
+import {
+  LISTED_MS,
+  OVERLAPPED,
+  STALE,
+  type InvalidRequest,
+  type LeaseRecord,
+  type LostMarks,
+  type Records,
+  type RouteKey,
+  type RouteRecord,
+  type RefusalGroup,
+  type Streak,
+} from './types.ts'
+
+const MAX_LEASE_SENDERS = 5
+
+/**
+ * Keeps a bounded record of all writes. Unlike the history, it drops nothing in a flood. It draws no conclusion:
+ * `src/diagnostics/findings/` does that.
+ *
+ * An ordinary enforced write only updates counters and times, and joins the recent writes of its route.
+ */
+export class Recorder<Write extends RecordedWrite = RecordedWrite> {
+  /** Whether there is something new to store. */
+  hasChanged = false
+  /** Updated only together with `record`, which sets `hasChanged`. */
+  readonly names = new DeclaredNames()
+  readonly belowFloor = new FloorRefusals()
+  readonly #settings: () => RecordSettings
+  readonly #describe: Describe<Write>
+  readonly #now: () => number
+  readonly #examples: Examples<Write>
+  readonly #times: TimeRecorder<Write>
+  readonly #routes = new RouteRecords(() => this.#applied)
+  readonly #refusals = new RefusalTable()
+  readonly #recent = new RecentRecorder<Write>(
+    () => this.#routes.all(),
+    (write) => {
+      const { client, remote } = this.#describe(write)
+      return client ?? remote
+    },
+  )
+  readonly #passed = new LastSeen<string>(2 * MAX_UNLISTED, () =>
+    this.#refusals.all().flatMap(({ example }) => [requestKey(example), senderKey(example)]),
+  )
+  readonly #invalid = new InvalidRequests()
+  readonly #readsWithToken = new Set<string>()
+  #since: number
+  /** The settings that the records refer to. */
+  #applied: RecordSettings
+  #unreachable: Streak | undefined
+  #respondedAt = 0
+  #leases: LeaseRecord = { lastValidAt: 0, refusals: undefined, senders: [] }
+  #lostMarks: LostMarks | undefined
+
+  constructor(
+    settings: () => RecordSettings,
+    describe: Describe<Write>,
+    now: () => number = () => Date.now(),
+  ) {
+    this.#settings = settings
+    this.#describe = describe
+    this.#now = now
+    this.#examples = new Examples(describe)
+    this.#times = new TimeRecorder(this.#examples)
+    this.#since = now()
+    this.#applied = settings()
+  }
+
+  /** Call it once for each write. `settings` are those that the write began with. */
+  record(write: Write, event: WriteEvent | Unenforced, settings: RecordSettings): void {
+    const now = this.#now()
+    const record = this.#routes.of(event.route, write.rules?.mode === 'pass', now)
+    const [result, disposition] = [resultOf(event), dispositionOf(event)]
+    const hasToken = write.headers.has(settings.tokenHeader)
+    // A write can outlast the reload that has replaced its route or upstream.
+    const isCurrent = settings.digest === this.#applied.digest
+    this.hasChanged = true
+    record.until = now
+    countResult(record, result, 1)
+    if (result === 'stale') this.belowFloor.record(event.write, now)
+    if (event.kind === 'observed') record.observed++
+    if (isCurrent) this.#recent.add(record, write, event, hasToken, settings.catchAll, now)
+    const word = readingWord(write.method, write.target)
+    if (word !== undefined && hasToken) this.#readsWithToken.add(word)
+    if (disposition !== 'fenced' && isRefusal(result)) {
+      this.#addRefusal(record, result, disposition, write, settings, now)
+      if (disposition === 'refused' && !STALE.has(result))
+        record.refusals = extendStreak(record.refusals, result, now)
+    }
+    if (!('outcome' in event) || event.outcome.kind === 'unsent') return
+    const { outcome } = event
+    record.lastForwardedAt = now
+    record.refusals = undefined
+    if (isCurrent) countOutcome(record, outcome, disposition === 'fenced', now)
+    if (disposition === 'observed' && result === 'accepted')
+      this.#recordPassing(record, write, outcome, settings, now)
+    // The time limits of a fenced route do not apply to the writes that it lets pass.
+    if (disposition !== 'passed' || record.mode === 'pass')
+      this.#times.record(record, write, event, settings, now)
+  }
+
+  /** A write is still open, and has waited this long for the upstream. */
+  recordOpen(write: Write, route: string, durationMs: number, settings: RecordSettings): void {
+    const now = this.#now()
+    this.hasChanged = true
+    this.#times.recordDuration(this.#routes.of(route, false, now), write, durationMs, settings, now)
+  }
+
+  /** An observed write was still open when a newer owner's write began. */
+  recordOverlap(write: Write, route: string, settings: RecordSettings): void {
+    const now = this.#now()
+    const record = this.#routes.of(route, false, now)
+    this.hasChanged = true
+    this.#addRefusal(record, OVERLAPPED, 'observed', write, settings, now)
+  }
+
+  /** Call it after each exchange with the upstream, also for reads. */
+  recordExchange(outcome: Outcome, settings: RecordSettings): void {
+    if (!this.#isCurrentUpstream(settings)) return
+    if (outcome.kind === 'responded') {
+      this.#respondedAt = this.#now()
+      if (this.#unreachable === undefined) return
+      this.#unreachable = undefined
+      this.hasChanged = true
+    } else if (outcome.why === 'unreachable') {
+      this.#unreachable = extendStreak(this.#unreachable, describeCause(outcome.cause), this.#now())
+      this.hasChanged = true
+    }
+  }
+
+  /** A request was refused before it had a route. */
+  recordInvalid(
+    request: Omit<InvalidRequest, 'hasToken'>,
+    headers: Pick<RequestHeaders, 'has'> | undefined,
+  ): void {
+    const now = this.#now()
+    const { tokenHeader, keepMs } = this.#settings()
+    const hasToken = headers?.has(tokenHeader) ?? false
+    this.#invalid.add({ ...request, hasToken }, now, now - Math.min(keepMs, NIGHTLY_MS))
+    this.hasChanged = true
+  }
+
+  /** A request for a lease was valid and permitted, whether or not the scope was free. */
+  recordValidLeaseRequest(): void {
+    this.#leases = { lastValidAt: this.#now(), refusals: undefined, senders: [] }
+    this.hasChanged = true
+  }
+
+  recordRefusedLeaseRequest(reason: string, { client, remote }: Client): void {
+    const leases = this.#leases
+    leases.refusals = extendStreak(leases.refusals, reason, this.#now())
+    if (leases.senders.length === 0) leases.sendersSince = this.#now()
+    leases.senders = firstSenders([...leases.senders, client ?? remote])
+    this.hasChanged = true
+  }
+
+  get lostMarks(): LostMarks | undefined {
+    return this.#lostMarks
+  }
+
+  set lostMarks(lost: LostMarks | undefined) {
+    this.#lostMarks = lost
+    this.hasChanged = true
+  }
+
+  /** A copy of the records, under the current settings. */
+  read(): Records {
+    this.follow()
+    const now = this.#now()
+    const { upstream, digest, clientsDigest, leasesDigest, keepMs } = this.#applied
+    const routes = new Map(this.#routes.all().map((one) => [routeKey(one), structuredClone(one)]))
+    for (const group of this.#refusals.all()) routes.get(routeKey(group))?.rows.push({ ...group })
+    return {
+      since: this.#since,
+      upstream,
+      digest,
+      clientsDigest,
+      leasesDigest,
+      routes: [...routes.values()],
+      unreachable: this.#unreachable,
+      respondedAt: this.#respondedAt,
+      ...this.#recent.read(now - Math.min(keepMs, LISTED_MS)),
+      leases: { ...this.#leases },
+      lostMarks: this.#lostMarks,
+      readsWithToken: [...this.#readsWithToken],
+      passed: this.#passed.read(now - Math.min(keepMs, NIGHTLY_MS)),
+      names: this.names.read(now, keepMs),
+      belowFloor: this.belowFloor.read(now, keepMs),
+      invalid: this.#invalid.read(now - Math.min(keepMs, NIGHTLY_MS)),
+    }
+  }
+
+  /** Adds the records of an earlier run. This one may have seen writes already. */
+  restore(earlier: Records): void {
+    this.follow()
+    adapt(earlier, earlier, this.#applied)
+    this.#since = Math.min(this.#since, earlier.since)
+    this.#unreachable = continueStreak(
+      earlier.unreachable,
+      this.#unreachable,
+      this.#respondedAt > 0,
+    )
+    this.#respondedAt ||= earlier.respondedAt ?? 0
+    this.#lostMarks ??= earlier.lostMarks
+    for (const word of earlier.readsWithToken ?? []) this.#readsWithToken.add(word)
+    if (earlier.names !== undefined) this.names.restore(earlier.names)
+    this.belowFloor.restore(earlier.belowFloor ?? [])
+    if (earlier.invalid !== undefined) this.#invalid.restore(earlier.invalid)
+    if (this.#leases.lastValidAt === 0) {
+      const { refusals, senders, sendersSince } = this.#leases
+      this.#leases = {
+        lastValidAt: earlier.leases.lastValidAt,
+        refusals: continueStreak(earlier.leases.refusals, refusals, false),
+        senders: firstSenders([...earlier.leases.senders, ...senders]),
+        sendersSince: earlier.leases.sendersSince ?? earlier.leases.refusals?.since ?? sendersSince,
+      }
+    }
+    // The earlier groups come first, because a full table keeps its oldest groups.
+    const later = this.#refusals.take()
+    for (const one of earlier.routes) {
+      const record = this.#routes.of(one.route, one.isPass, one.until)
+      addEarlier(record, one)
+      // The route may have found no room in this run.
+      for (const group of one.rows)
+        this.#refusals.add({ ...group, route: record.route, isPass: record.isPass })
+    }
+    for (const group of later) this.#refusals.add(group)
+    for (const [key, at] of earlier.passed ?? []) this.#passed.add(key, at)
+    this.#recent.restore(earlier)
+    this.follow()
+  }
+
+  /** Applies the current settings, and drops old details. Call it after a reload. */
+  follow(): void {
+    const settings = this.#settings()
+    if (settings !== this.#applied) {
+      const state = {
+        routes: this.#routes.all(),
+        unreachable: this.#unreachable,
+        respondedAt: this.#respondedAt,
+        leases: this.#leases,
+      }
+      adapt(state, this.#applied, settings)
+      this.#unreachable = state.unreachable
+      this.#respondedAt = state.respondedAt
+      this.#applied = settings
+      this.hasChanged = true
+    }
+    const now = this.#now()
+    const keptSince = now - settings.keepMs
+    regroup(this.#routes, this.#refusals, settings, now)
+    for (const record of this.#routes.all()) {
+      dropDetails(record, keptSince)
+      this.#recent.compact(recentOf(record))
+      if (record.mode === undefined && now - record.until > NIGHTLY_MS) this.#routes.retire(record)
+    }
+    if ((this.#leases.sendersSince ?? now) < keptSince) this.#leases.senders = []
+    if ((this.#lostMarks?.at ?? now) < keptSince) this.#lostMarks = undefined
+  }
+
+  /** A request can outlast the reload that has replaced its upstream. */
+  #isCurrentUpstream({ upstream }: RecordSettings): boolean {
+    return upstream === this.#applied.upstream
+  }
+
+  /** `now` must be that of the recent write, because `forgetGroup` finds it by its time. */
+  #addRefusal(
+    { route, isPass }: RouteKey,
+    reason: string,
+    disposition: RefusalGroup['handling'],
+    write: Write,
+    settings: RecordSettings,
+    now: number,
+  ): void {
+    const group = {
+      route,
+      isPass,
+      reason,
+      handling: disposition,
+      rest: undefined,
+      example: this.#examples.of(write, settings),
+      placement: '',
+      count: 1,
+      since: now,
+      until: now,
+    }
+    this.#refusals.add(group, () => {
+      const example = withOwnTexts(group.example)
+      return { ...group, example, placement: matchText(settings, example) }
+    })
+  }
+
+  /** Enforcing would have passed this observed write. */
+  #recordPassing(
+    record: RouteRecord,
+    write: Write,
+    outcome: Outcome,
+    settings: RecordSettings,
+    at: number,
+  ): void {
+    const example = this.#examples.of(write, settings)
+    for (const key of [requestKey(example), senderKey(example)])
+      this.#passed.add(this.#passed.get(key) > 0 ? key : ownCopy(key), at)
+    if (outcome.kind === 'responded' && this.#isCurrentUpstream(settings))
+      record.answers = addAnswers(record.answers, { count: 1, best: outcome.status })
+  }
+}
+
+function describeCause(cause: Error | undefined): string {
+  if (cause === undefined) return 'no connection in time'
+  // If a name has several addresses, Node's error has only a code.
+  return cause.message === '' ? (codeOf(cause) ?? cause.name) : shorten(cause.message)
+}
+
+function firstSenders(senders: readonly string[]): string[] {
+  return [...new Set(senders)].slice(0, MAX_LEASE_SENDERS)
+}

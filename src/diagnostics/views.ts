@@ -1,0 +1,236 @@
+/**
+ * The JSON responses of the admin API, which the commands and the web UI read. All times are ISO 8601, by the
+ * clock of the responding machine.
+ */
+import type { HistoryEntry } from './history/history.ts'
+import type { Finding, NameView, RouteView } from './findings/finding.ts'
+
+/** `GET /scopes`: a page of all scopes that have a mark, in the order of their names. */
+export interface ScopeList {
+  readonly scopes: readonly ScopeRow[]
+  /** The `after` value for the next page; null on the last one. */
+  readonly next: string | null
+  /** How many scopes have a mark. */
+  readonly total: number
+  /** How long takeovers may still have to wait for writes of an earlier run or a dead replica. */
+  readonly settlingMs: number
+  /** Why the list is incomplete: a replica does not respond, or the store does not, and these are only the scopes in memory. */
+  readonly trouble?: string
+}
+
+export interface ScopeRow {
+  readonly scope: string
+  /** The highest token recorded. */
+  readonly mark: string
+  readonly raisedAt: string
+  /** Writes in flight, and clients that wait for older writes or for the lease. Both cover all replicas. */
+  readonly inFlight: number
+  readonly waiting: number
+  readonly settlingUntil: string | null
+  /** Who has the lease. */
+  readonly holder?: string
+  readonly leasedUntil?: string
+}
+
+/** `GET /scopes/{scope}`: all that is known about one scope. */
+export interface ScopeView extends ScopeRow {
+  /** Who raised the mark. */
+  readonly raisedBy?: Raiser
+  readonly lease?: LeaseView
+  /** Pending lease requests, oldest first. */
+  readonly asking: readonly AskView[]
+  /** Writes that were sent to the upstream and have not ended, oldest first. */
+  readonly writes: readonly WriteView[]
+  /** Writes that wait until older ones have ended. */
+  readonly waits: readonly WriteView[]
+  /** Writes that the upstream may still apply. Newer owners wait until the given time. */
+  readonly settling: readonly { readonly token: string; readonly until: string }[]
+  /** Older writes of an earlier run or a silent replica may still take effect. The newest owner waits until this time at the latest. */
+  readonly settlingElsewhereUntil?: string
+  /** The newest entries first. */
+  readonly history: readonly HistoryEntry[]
+  /** Why the view is incomplete: the store, a history or a replica does not respond. */
+  readonly trouble?: string
+}
+
+/** The view of a scope has no more history entries than this. */
+export const MOST_ENTRIES = 200
+
+/** The header of `GET /history` that says why entries are missing. Its value is percent-encoded. */
+export const TROUBLE_HEADER = 'fencing-trouble'
+
+/** Who raised a mark, as the mark itself has recorded it. */
+export interface Raiser {
+  readonly holder?: string
+  /** For a manual change, the operator's system user. */
+  readonly by?: string
+  readonly requestId?: string
+  readonly remote?: string
+  /** The identity in the client's certificate. */
+  readonly client?: string
+  readonly traceId?: string
+}
+
+export interface LeaseView {
+  readonly holder: string
+  readonly token: string
+  readonly ttlMs: number
+  readonly since: string
+  /** When the holder renewed it last. */
+  readonly heardAt: string
+  readonly until: string
+}
+
+export interface AskView {
+  readonly holder: string
+  readonly since: string
+}
+
+export interface WriteView extends Raiser {
+  readonly token: string
+  readonly method: string
+  /** Without its query. */
+  readonly path: string
+  /** When it was sent to the upstream, or began to wait. */
+  readonly since: string
+  /** Since when the API has owed it a response. Null during an upload, once a response has begun, and while it waits. Absent in 0.3.0. */
+  readonly silentSince?: string | null
+  /** When the proxy gives up on it, if the upstream stays silent until then. */
+  readonly endsBy?: string
+  /** How long newer owners wait after that. */
+  readonly settleMs?: number
+  /** For a write in several scopes that could pass in this one: another in which it has to wait. */
+  readonly waitsIn?: string
+  /** The replica that handles the write, unless it is the responding one. */
+  readonly replica?: string
+}
+
+/** An overview has no more busy scopes than this. */
+export const MOST_BUSY = 100
+
+/** `GET /overview`: the overall status, and the scopes that need attention. */
+export interface Overview {
+  readonly now: string
+  readonly version: string
+  readonly upstream: string
+  /** Why the proxy currently refuses some requests, if it does. */
+  readonly trouble?: string
+  /** How many scopes have a mark. */
+  readonly total: number
+  /** The lease service is on. */
+  readonly leases: boolean
+  readonly settings: Settings
+  /**
+   * Scopes with a waiting client, a settling or unanswered write, a recent manual change, or a mark that seems
+   * too high. At most `MOST_BUSY`, longest wait first.
+   */
+  readonly busy: readonly ScopeView[]
+  /** Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result, or without a scope for each route. Writes that still match no route have one for each path without its ids. */
+  readonly recent: readonly RecentEntry[]
+  /** For each route, the last write within an hour that took longer than its `settle`. */
+  readonly settleTooShort?: readonly HistoryEntry[]
+  /** The other replicas that were asked. */
+  readonly replicas: readonly ReplicaView[]
+  /** All conclusions, the most urgent first. The proxy is healthy only if all are notes. */
+  readonly findings: readonly Finding[]
+  /** The routes with writes, and the first of those without. */
+  readonly routes: readonly RouteView[]
+  /** The declared names in use, the most recently used first. Absent if no route has `declare`. */
+  readonly names?: readonly NameView[] | undefined
+  readonly launch?: Launch | undefined
+}
+
+/** How the responding proxy was started. It has no credential. */
+export interface Launch {
+  /** The words of its command, without `--scope`, `--declare` and `--observe`. */
+  readonly serve: readonly string[]
+  readonly observe: boolean
+  /** Its configuration file. */
+  readonly file?: string | undefined
+  readonly hasRoutes: boolean
+  readonly given?: RoutesGiven | undefined
+  /** The first words of a `run` that reaches it from the same machine. */
+  readonly run: readonly string[]
+  readonly tokenHeader: string
+  /** The flags that name its store to a command such as `store resume`. Absent up to 0.4.0. */
+  readonly storeFlags?: readonly string[] | undefined
+}
+
+/** Routes from a flag or its environment variable. They replace those of the file. */
+export interface RoutesGiven {
+  readonly flag: '--scope' | '--declare'
+  /** The name of the flag's variable, if that is set. */
+  readonly variable?: string | undefined
+  readonly patterns: readonly string[]
+  /** The same routes as YAML. */
+  readonly routes: readonly string[]
+  /** The file has routes, too. They have no effect. */
+  readonly replacesFile: boolean
+}
+
+/** Merged history entries, with the sender of the newest. */
+export interface RecentEntry extends HistoryEntry {
+  /** How many different senders there were, if more than one. */
+  readonly senders?: number
+}
+
+export interface Settings {
+  readonly settleMs: number
+  readonly takeoverTimeoutMs: number
+  readonly responseTimeoutMs: number
+  /** The longest wait for older writes that the settings allow, on any route. Absent in 0.3.0. */
+  readonly longestWaitMs?: number
+}
+
+/** Stands for the address of a replica that advertises none. */
+export const UNKNOWN_ADDRESS = 'unknown'
+
+export interface ReplicaView {
+  readonly address: string
+  /** Why the query failed. The replica's data is then missing. */
+  readonly trouble?: string
+}
+
+/** `POST /release` and `POST /raise`, at the socket only. */
+export interface Raised {
+  readonly scope: string
+  readonly mark: string
+  /** The previous mark. */
+  readonly from: string | null
+  /** Whose lease has ended. */
+  readonly holder?: string
+  /** How many wait for the lease. The first of them gets it. */
+  readonly asking: number
+}
+
+/** `POST /reload`, at the socket only. */
+export interface Reloaded {
+  /** Configuration errors. If there are any, nothing was changed. */
+  readonly mistakes: readonly string[]
+  /** Settings that have changed, but need a restart. */
+  readonly needRestart: readonly string[]
+  /** Routes whose scopes may have new names. */
+  readonly renamed: readonly string[]
+  /** Why a part of the file has no effect, or that there is no file. */
+  readonly warning?: string
+}
+
+/** Every refusal (RFC 9457). `detail` says what to do. */
+export interface Problem {
+  readonly title: string
+  readonly status: number
+  readonly detail: string
+  /** The scope that was not found, as the request named it. */
+  readonly scope?: string
+  /** Names the value of `legacy` that an older program needs. */
+  readonly hint?: string
+}
+
+/** `GET /healthz` and `GET /readyz`. */
+export interface Health {
+  readonly status: string
+  /** Why the proxy currently refuses some requests, if it does. */
+  readonly trouble?: string | undefined
+  /** Why the store cannot be reached. */
+  readonly reason?: string | undefined
+}

@@ -1,0 +1,263 @@
+import { EventEmitter } from 'node:events'
+import http from 'node:http'
+import type { Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
+import httpProxy from 'http-proxy'
+import { flushHead } from '../http/body.ts'
+import { drop } from '../http/net/drop.ts'
+import { EXIT, RunError } from './exit.ts'
+import { MAX_HEADER_BYTES, copyHead, copyTrailers, refuse, responseHeaders } from './messages.ts'
+import type { Outcomes } from './outcomes.ts'
+import type { Ownership } from './ownership.ts'
+import { probe } from './probe.ts'
+import { findPeer, hasSocketTables } from './proc.ts'
+import { RESEND_WITHIN_MS, Resend, isTooLongToKeep, saysStopping } from './resend.ts'
+import type { RunSettings } from './settings.ts'
+import { connect, createAgent, hasIdleConnection, portOf, reasonOf } from './transport.ts'
+
+/** How long a request waits for the proxy if no lease limits that. It equals the default TTL. */
+export const CONNECT_WITHIN_MS = 15_000
+
+/** The `Retry-After` of a proxy that is stopping. */
+const RESEND_AFTER_MS = 1_000
+
+/** Adds the tokens to the command's requests, and streams them to the proxy. The API never gets a write twice. */
+export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
+  /** Set while the latest request got no response from the proxy. */
+  outage: RunError | undefined
+  hasRequests = false
+  readonly #settings: RunSettings
+  readonly #ownership: Ownership
+  readonly #outcomes: Outcomes
+  readonly #proxy
+  /** One for each connection of the command, because NTLM and Negotiate authenticate connections. */
+  readonly #agents = new Map<Socket, http.Agent>()
+  readonly #resends = new WeakMap<http.IncomingMessage, Resend>()
+  #isStopped = false
+
+  constructor(settings: RunSettings, ownership: Ownership, outcomes: Outcomes) {
+    super()
+    this.#settings = settings
+    this.#ownership = ownership
+    this.#outcomes = outcomes
+    const { protocol, hostname } = settings.url
+    const target = { protocol, hostname, host: hostname, port: portOf(settings.url) }
+    this.#proxy = httpProxy.createProxyServer({
+      target,
+      selfHandleResponse: true,
+      toProxy: true,
+      ignorePath: true,
+    })
+    // Errors are handled on each request.
+    this.#proxy.on('error', () => undefined)
+    this.#proxy.on('proxyReq', (outgoing, req, res) => this.#exchange(outgoing, req, res))
+    this.#proxy.on('proxyReqWs', (outgoing, req, socket) => this.#tunnel(outgoing, req, socket))
+  }
+
+  /** For a WebSocket, `to` is the connection, and `head` has the bytes after the handshake. */
+  async forward(
+    req: http.IncomingMessage,
+    to: http.ServerResponse | Duplex,
+    head?: Buffer,
+  ): Promise<void> {
+    this.hasRequests = true
+    if (isTooLongToKeep(req) && (await probe(req, this.#settings)) === 'stopping')
+      await this.#awaitRestart(req)
+    if (!req.socket.destroyed) await this.#send(req, to, head)
+  }
+
+  /** Resets connections, so that no truncated response looks complete. Refuses all later requests. */
+  stop(): void {
+    this.#isStopped = true
+    for (const socket of this.#agents.keys()) drop(socket)
+  }
+
+  get #isOwner(): boolean {
+    return !this.#isStopped && !this.#ownership.signal.aborted
+  }
+
+  async #send(
+    req: http.IncomingMessage,
+    to: http.ServerResponse | Duplex,
+    head?: Buffer,
+  ): Promise<void> {
+    const agent = this.#agentOf(req.socket)
+    const needsSocket = this.#isOwner && !hasIdleConnection(agent)
+    const socket = needsSocket ? await this.#connect(req.socket) : undefined
+    if (!this.#isOwner) {
+      socket?.destroy()
+      refuse(to, 409, 'This run no longer owns its scope. Stop working on it.')
+      return
+    }
+    if (needsSocket && socket === undefined) {
+      if (!req.socket.destroyed)
+        this.#fail(to, this.outage?.message ?? this.#describeOutage('no connection'))
+      return
+    }
+    // A pipelined request may have freed its connection meanwhile, and the agent would prefer that one.
+    if (hasIdleConnection(agent)) socket?.destroy()
+    // http-proxy takes `ssl` as the base of its request options, with or without TLS.
+    const options = { agent, ssl: { maxHeaderSize: MAX_HEADER_BYTES, socket } }
+    // `copyHead` sets the headers. If http-proxy saw `Expect`, it would send them without a `proxyReq` event.
+    req.headers = head === undefined ? {} : { connection: 'Upgrade', upgrade: 'websocket' }
+    if (to instanceof http.ServerResponse) this.#proxy.web(req, to, options)
+    else this.#proxy.ws(req, to, head, options)
+  }
+
+  /** Waits for a proxy that is restarting. Nothing of the request has been sent, so this repeats no write. */
+  async #connect(client: Socket): Promise<Socket | undefined> {
+    const waiting = new AbortController()
+    const giveUp = () => waiting.abort()
+    // The end of the lease stops the forwarder, which closes the client's connection.
+    client.once('close', giveUp)
+    const timer = this.#settings.tokens && setTimeout(giveUp, CONNECT_WITHIN_MS)
+    let failures = 0
+    const socket = await connect(this.#settings.url, waiting.signal, (error) => {
+      failures++
+      this.outage = new RunError(EXIT.unreachable, this.#describeOutage(reasonOf(error)))
+      this.#outcomes.sayOnce('outage', `waiting for the proxy. ${this.outage.message}`)
+    })
+    clearTimeout(timer)
+    client.off('close', giveUp)
+    if (failures > 0) closeIfGone(client)
+    if (!client.destroyed) return socket
+    socket?.destroy()
+    return undefined
+  }
+
+  #agentOf(socket: Socket): http.Agent {
+    const known = this.#agents.get(socket)
+    if (known !== undefined) return known
+    const agent = createAgent(this.#settings)
+    this.#agents.set(socket, agent)
+    socket.once('close', () => {
+      this.#agents.delete(socket)
+      agent.destroy()
+    })
+    return agent
+  }
+
+  #exchange(
+    outgoing: http.ClientRequest,
+    req: http.IncomingMessage,
+    res: http.ServerResponse,
+  ): void {
+    const resend = this.#resends.get(req) ?? new Resend(req)
+    this.#resends.set(req, resend)
+    this.#prepare(outgoing, req, res)
+    copyTrailers(req, outgoing)
+    if (outgoing.hasHeader('expect')) {
+      // Node writes such a head in the socket's default encoding.
+      outgoing.socket?.setDefaultEncoding('latin1')
+      outgoing.once('continue', () => res.writeContinue()).flushHeaders()
+    }
+    resend.writeTo(outgoing)
+    // Many clients read an early response only after they have sent their whole body.
+    const discardBody = () => req.unpipe().resume()
+    outgoing.once('close', discardBody)
+    outgoing.once('response', (response) => {
+      if (resend.follows(response)) {
+        // If the pipe was waiting for `drain`, `unpipe` lets the body flow on, beyond what can be kept.
+        req.unpipe().pause()
+        outgoing.off('close', discardBody).destroy()
+        void this.#sendAgain(req, res, response)
+        return
+      }
+      this.#watch(req, response)
+      res.writeHead(
+        response.statusCode ?? 502,
+        response.statusMessage,
+        responseHeaders(response, req, this.#settings),
+      )
+      // The first event of a stream may come much later.
+      if (response.headers['content-length'] === undefined) flushHead(res)
+      copyTrailers(response, res)
+      response.pipe(res)
+      response.once('end', () => outgoing.writableEnded || outgoing.destroy())
+    })
+  }
+
+  async #sendAgain(
+    req: http.IncomingMessage,
+    res: http.ServerResponse,
+    refusal: http.IncomingMessage,
+  ): Promise<void> {
+    // http-proxy adds listeners to both for each attempt.
+    for (const emitter of [req, res]) emitter.setMaxListeners(0)
+    // Some gateways close every connection. So that sign counts only if an attempt in vain would read more of the body.
+    await this.#awaitRestart(req, !saysStopping(refusal) && !req.complete)
+    if (!req.socket.destroyed) await this.#send(req, res)
+  }
+
+  /** Waits until a proxy that is stopping has gone, and behind a gateway, until the next one responds. */
+  async #awaitRestart(req: http.IncomingMessage, waitsWhileClosing = false): Promise<void> {
+    this.outage = new RunError(EXIT.unreachable, `${this.#settings.url.origin} is stopping`)
+    this.#outcomes.sayOnce('outage', `waiting for the proxy. ${this.outage.message}`)
+    let lastAt = performance.now() + RESEND_WITHIN_MS
+    while (this.#isOwner && !req.socket.destroyed && performance.now() < lastAt) {
+      await sleep(RESEND_AFTER_MS, undefined, { ref: false })
+      const result = await probe(req, this.#settings)
+      closeIfGone(req.socket)
+      if (result === 'stopping') lastAt = performance.now() + RESEND_WITHIN_MS
+      else if (result === 'other' || (result === 'closing' && !waitsWhileClosing)) return
+    }
+  }
+
+  #tunnel(outgoing: http.ClientRequest, req: http.IncomingMessage, socket: Duplex): void {
+    this.#prepare(outgoing, req, socket)
+    outgoing.once('response', (response) => this.#watch(req, response))
+    outgoing.once('upgrade', (response) => {
+      this.outage = undefined
+      void this.#checkResult(req, response)
+    })
+  }
+
+  /** Completes the head of a request, and responds if the proxy does not. */
+  #prepare(
+    outgoing: http.ClientRequest,
+    req: http.IncomingMessage,
+    to: http.ServerResponse | Duplex,
+  ): void {
+    const { socket } = req
+    copyHead(req, outgoing, this.#settings)
+    for (const [name, value] of Object.entries(this.#ownership.headers))
+      outgoing.setHeader(name, value)
+    let hasResponse = false
+    outgoing.once('response', () => (hasResponse = true))
+    outgoing.once('error', (error) => {
+      if (!hasResponse && !socket.destroyed) this.#fail(to, this.#describeOutage(reasonOf(error)))
+    })
+  }
+
+  /** For a response that the command gets. */
+  #watch(req: http.IncomingMessage, response: http.IncomingMessage): void {
+    const { socket } = req
+    this.outage = undefined
+    // A truncated response must not look complete.
+    response.on('error', () => socket.resetAndDestroy())
+    void this.#checkResult(req, response)
+  }
+
+  #describeOutage(reason: string): string {
+    return `No response from ${this.#settings.url.origin}: ${reason}`
+  }
+
+  #fail(to: http.ServerResponse | Duplex, message: string): void {
+    this.outage = new RunError(EXIT.unreachable, message)
+    refuse(to, 502, message)
+  }
+
+  async #checkResult(req: http.IncomingMessage, response: http.IncomingMessage): Promise<void> {
+    const loss = await this.#outcomes.check(req, response)
+    if (loss === undefined) return
+    // `stop` spares this connection, so that the command can read why.
+    this.#agents.delete(req.socket)
+    this.emit('overtaken', loss)
+  }
+}
+
+/** Node does not notice a disconnect behind a body that it has not read. */
+function closeIfGone(client: Socket): void {
+  if (findPeer(client) === undefined && hasSocketTables()) client.destroy()
+}

@@ -1,0 +1,117 @@
+/** The local URL of a run. */
+import { randomInt } from 'node:crypto'
+import { once } from 'node:events'
+import http from 'node:http'
+import type { AddressInfo, Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { codeOf, messageOf } from '../base/errors.ts'
+import { pause } from '../client/timers.ts'
+import { EXIT, RunError } from './exit.ts'
+import type { Forwarder } from './forwarder.ts'
+import { MAX_HEADER_BYTES, isAmong, refuse, splitUrl } from './messages.ts'
+import type { RunSettings } from './settings.ts'
+import { hostnameOf, portOf } from './transport.ts'
+
+/** The run before this one frees a fixed port when it exits, which is just after it has released the lease. */
+const BIND_WITHIN_MS = 5_000
+const BIND_RETRY_MS = 100
+
+/**
+ * Listens until the process ends, and hands requests for the proxy to `forwarder`. `admits` is asked once for each
+ * connection. `signal` ends the wait for a busy port.
+ */
+export async function listen(
+  forwarder: Forwarder,
+  { url, host, listen: fixed }: RunSettings,
+  admits: (socket: Socket) => boolean,
+  signal: AbortSignal,
+): Promise<URL> {
+  // Timeouts and limits are the proxy's business.
+  const server = http.createServer({
+    IncomingMessage: LocalRequest,
+    requestTimeout: 0,
+    keepAliveTimeout: 0,
+    maxHeaderSize: MAX_HEADER_BYTES,
+  })
+  const local = await (fixed === undefined ? bindRandom(server) : bindFixed(server, fixed, signal))
+  const admitted = new WeakSet<Socket>()
+  server.unref().on('connection', (socket) => {
+    if (admits(socket)) admitted.add(socket)
+    // Node calls this after the last response. A client that is still sending would get a reset instead of it.
+    socket.destroySoon = () => socket.end()
+  })
+  const authorities = [local.host, url.host, host ?? url.host]
+  const take = (req: http.IncomingMessage, to: http.ServerResponse | Duplex, head?: Buffer) => {
+    to.on('error', () => to.destroy())
+    const absolute = splitUrl(req.url)
+    if (!admitted.has(req.socket)) {
+      refuse(to, 403, 'This URL serves only the processes of the command that "run" has started.')
+    } else if (req.method === 'CONNECT') {
+      refuse(to, 405, 'A token cannot be added inside a tunnel. Send the request to FENCING_URL.')
+    } else if (absolute !== undefined && !isAmong(absolute.authority, authorities)) {
+      refuse(to, 403, `Only requests to ${url.host} are forwarded. List other hosts in no_proxy.`)
+    } else {
+      if (absolute !== undefined) req.url = absolute.rest.replace(/^\/?/, '/')
+      void forwarder.forward(req, to, head)
+    }
+  }
+  for (const event of ['request', 'checkContinue', 'upgrade', 'connect']) server.on(event, take)
+  return local
+}
+
+async function bindFixed(server: http.Server, url: URL, signal: AbortSignal): Promise<URL> {
+  const address = url.hostname === 'localhost' ? '127.0.0.1' : hostnameOf(url)
+  const lastAt = performance.now() + BIND_WITHIN_MS
+  for (;;) {
+    try {
+      await once(server.listen(portOf(url), address), 'listening')
+      return new URL(`http://${url.hostname}:${(server.address() as AddressInfo).port}`)
+    } catch (error) {
+      if (codeOf(error) !== 'EADDRINUSE')
+        throw new RunError(EXIT.usage, `--listen ${url.host}: ${messageOf(error)}`)
+    }
+    if (performance.now() >= lastAt) {
+      const message = `--listen ${url.host}: the port is in use, perhaps by an earlier run that is paused. End that process, or choose another port.`
+      throw new RunError(EXIT.unreachable, message)
+    }
+    await pause(BIND_RETRY_MS, signal)
+    signal.throwIfAborted()
+  }
+}
+
+/**
+ * The address must not come up again, or a process left from this run could write with a later run's token.
+ * Ports are soon reused, but Linux has 16 million loopback addresses.
+ */
+async function bindRandom(server: http.Server): Promise<URL> {
+  const random = [127, randomInt(1, 255), randomInt(256), randomInt(1, 255)].join('.')
+  try {
+    await once(server.listen(0, random), 'listening')
+  } catch (error) {
+    if (codeOf(error) !== 'EADDRNOTAVAIL') throw error
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+  }
+  const { address, port } = server.address() as AddressInfo
+  return new URL(`http://${address}:${port}`)
+}
+
+/**
+ * Declines every upgrade but WebSocket. Java and `curl --http2` offer h2c on ordinary requests, and Node 20 has no
+ * `shouldUpgradeCallback`.
+ */
+class LocalRequest extends http.IncomingMessage {
+  /** The base class sets `upgrade` before a private field would exist. */
+  declare offersUpgrade: boolean
+
+  get upgrade(): boolean {
+    if (!this.offersUpgrade) return false
+    return (
+      this.method === 'CONNECT' ||
+      (this.method === 'GET' && this.headers.upgrade?.toLowerCase() === 'websocket')
+    )
+  }
+
+  set upgrade(isOffered: boolean) {
+    this.offersUpgrade = isOffered
+  }
+}

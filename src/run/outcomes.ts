@@ -1,0 +1,121 @@
+/** Watches the responses to the command's requests, and tells the user what they mean. */
+import type http from 'node:http'
+import { isReadOnly } from '../base/methods.ts'
+import { parseJson } from '../client/body.ts'
+import { isOvertaken } from '../client/headers.ts'
+import { isFromProxy, problemOf } from '../client/refusal.ts'
+import { mayRejectHost } from '../http/headers.ts'
+import { BELOW_FLOOR } from '../http/problems.ts'
+import { EXIT, RunError } from './exit.ts'
+import type { Ownership } from './ownership.ts'
+import {
+  addNestingAdvice,
+  adviseOn,
+  describeFailure,
+  describeRequest,
+  readBody,
+} from './refusals.ts'
+import { repeatFlag, type RunSettings } from './settings.ts'
+
+export class Outcomes {
+  readonly #settings: RunSettings
+  readonly #ownership: Ownership
+  readonly #say: (message: string) => void
+  readonly #hasNestedUrl: boolean
+  readonly #reported = new Set<string>()
+  readonly #apiStatuses = new Set<number>()
+  #hasRoutedWrite = false
+  #hasPassedWithoutRoute = false
+
+  constructor(
+    settings: RunSettings,
+    ownership: Ownership,
+    say: (message: string) => void,
+    hasNestedUrl: boolean,
+  ) {
+    this.#settings = settings
+    this.#ownership = ownership
+    this.#say = say
+    this.#hasNestedUrl = hasNestedUrl
+  }
+
+  /** Call this before the body is read. Resolves to an error if the scope has a newer owner. */
+  async check(
+    req: http.IncomingMessage,
+    response: http.IncomingMessage,
+  ): Promise<RunError | undefined> {
+    const { headers, statusCode: status = 0 } = response
+    const header = (name: string) => headers[name]?.toString()
+    const result = header('fencing-result')
+    // An observed write may have a scope, but no result yet.
+    this.#hasRoutedWrite ||=
+      result === undefined ? 'fencing-scope' in headers : result !== 'unmatched'
+    const body = status < 400 ? undefined : readBody(req, response)
+    if (body === undefined || !(await isFromProxy({ header, text: () => body }))) {
+      this.#noteForwarded(req, response, result)
+      return undefined
+    }
+    const failure = describeFailure(req, response)
+    if (isOvertaken(result, status)) {
+      const isBelowFloor = result === 'stale' && (await body)?.includes(BELOW_FLOOR.title) === true
+      const why = isBelowFloor
+        ? 'a prune has made the token stale; lock again for a new one'
+        : 'the scope has a newer owner'
+      return new RunError(EXIT.lost, `${failure}: ${why}`)
+    }
+    if (result === undefined) return undefined
+    const advice = adviseOn(response, problemOf(parseJson((await body) ?? '')), this.#ownership)
+    const full = this.#hasNestedUrl ? addNestingAdvice(response, advice) : advice
+    this.sayOnce(`${result} ${isReadOnly(req.method ?? '')}`, `${failure}. ${full}`.trim())
+    return undefined
+  }
+
+  /** Call this when the command has exited. It says what only all responses together show. */
+  conclude(hasFailed: boolean): void {
+    if (hasFailed && this.#mayRejectHost) {
+      const statuses = [...this.#apiStatuses].sort().join(' or ')
+      this.#adviseOnHost(`the API has responded only with ${statuses}`)
+    }
+    if (this.#hasPassedWithoutRoute && !this.#hasRoutedWrite) {
+      const flags = repeatFlag('--declare', this.#settings.terms.scopes)
+      this.#say(
+        `no route covers any of the command's writes, so none was fenced. To fence them by name, start the proxy with ${flags}.`,
+      )
+    }
+  }
+
+  sayOnce(topic: string, message: string): void {
+    if (!this.#reported.has(topic)) this.#say(message)
+    this.#reported.add(topic)
+  }
+
+  #noteForwarded(
+    req: http.IncomingMessage,
+    { statusCode: status = 0 }: http.IncomingMessage,
+    result: string | undefined,
+  ): void {
+    this.#apiStatuses.add(status)
+    this.#hasPassedWithoutRoute ||= result === 'unmatched'
+    if (result === 'unscoped') {
+      const flags = repeatFlag('--scope', this.#settings.terms.scopes)
+      this.sayOnce(
+        'observed',
+        `${describeRequest(req)} was forwarded, but enforcing would refuse it with ${flags} (Fencing-Result: unscoped). "fencing-proxy check" lists the routes and the names that they allow.`,
+      )
+    }
+    // A script may ignore the error, and succeed.
+    if (status === 400 && this.#settings.listen === undefined && this.#mayRejectHost)
+      this.#adviseOnHost(`${describeRequest(req)} failed with 400`)
+  }
+
+  get #mayRejectHost(): boolean {
+    const statuses = [...this.#apiStatuses]
+    const areRejections = statuses.length > 0 && statuses.every(mayRejectHost)
+    return areRejections && this.#settings.host === undefined
+  }
+
+  #adviseOnHost(evidence: string): void {
+    const flags = this.#settings.listen === undefined ? '--listen or --host' : '--host'
+    this.sayOnce('host', `${evidence}. If the API checks the Host header, use ${flags}.`)
+  }
+}

@@ -1,0 +1,95 @@
+import { isTemporary } from '../client/acquire.ts'
+import {
+  FencingClient,
+  LeaseError,
+  LeaseHeldError,
+  LeaseLostError,
+  LeaseRequestError,
+} from '../client/client.ts'
+import { headersOf, type ScopedToken } from '../client/headers.ts'
+import { EXIT, RunError } from './exit.ts'
+import { repeatFlag, type RunSettings } from './settings.ts'
+import { createFetch, reasonOf } from './transport.ts'
+import { WaitNotices, explainingWaits } from './waits.ts'
+
+/** How long an interrupted run waits for the client to cancel its request for a lease. */
+export const CANCEL_WITHIN_MS = 3_000
+
+/** The tokens of a run. They never change: a lost lease is not acquired again. */
+export interface Ownership {
+  readonly leases: readonly ScopedToken[]
+  readonly headers: Readonly<Record<string, string>>
+  /** Aborted when a lease is lost. Reading it checks the clock. */
+  readonly signal: AbortSignal
+  release(): Promise<void>
+}
+
+/** Takes the leases, unless tokens were given. Rejects with a RunError, or the reason of `signal`. */
+export async function own(
+  settings: RunSettings,
+  signal: AbortSignal,
+  say: (message: string) => void,
+): Promise<Ownership> {
+  const { url, tokens, terms, client: options } = settings
+  if (tokens !== undefined) {
+    return {
+      leases: tokens,
+      headers: headersOf(tokens, { ...options, key: options.key, sendScope: true }),
+      signal: new AbortController().signal,
+      release: () => Promise.resolve(),
+    }
+  }
+  const notices = new WaitNotices(say)
+  // With this code, a run that loses prints nothing, and any wait for other workers may end that way.
+  const isQuiet = settings.conflictExitCode === 0
+  const send = awaitingCancel(createFetch(settings), signal)
+  // A lease is released only after the command has ended.
+  const client = new FencingClient(url, {
+    ...options,
+    fetch: isQuiet ? send : explainingWaits(send, notices),
+    releaseOnExpiry: false,
+  })
+  const onWait = (reason: LeaseError) => {
+    if (!(reason instanceof LeaseHeldError)) notices.add(reason.scope, describe(reason))
+    else if (!isQuiet) notices.add(reason.scope, `Held by ${reason.holder ?? 'another worker'}.`)
+  }
+  try {
+    return await client.acquireLeases({ ...terms, signal, onWait })
+  } catch (error) {
+    if (!(error instanceof LeaseError)) throw error
+    throw new RunError(exitCodeFor(error, settings), describe(error) + adviceFor(error, settings))
+  }
+}
+
+/** The proxy's explanations name neither the flags of `run` nor the scopes. */
+function adviceFor(error: LeaseError, { terms }: RunSettings): string {
+  if (error instanceof LeaseHeldError) return ' With run, that is the flag --wait.'
+  const type = error instanceof LeaseRequestError ? error.problem.type : undefined
+  if (type !== 'urn:fencing-proxy:problem:leases-off') return ''
+  return ` Pass such a token with --token. If the proxy has no routes yet, it also needs ${repeatFlag('--declare', terms.scopes)}.`
+}
+
+/** The client repeats a failed cancel on a timer that lets the process exit. This keeps it alive until one succeeds. */
+function awaitingCancel(send: typeof fetch, interrupted: AbortSignal): typeof fetch {
+  let keepAlive: NodeJS.Timeout | undefined
+  return async (url, init) => {
+    if (init?.method !== 'DELETE' || !interrupted.aborted) return send(url, init)
+    keepAlive ??= setTimeout(() => undefined, CANCEL_WITHIN_MS)
+    const response = await send(url, init)
+    if (response.status < 500) clearTimeout(keepAlive)
+    return response
+  }
+}
+
+/** The messages of an error and its causes. */
+export function describe(error: Error): string {
+  return error.cause instanceof Error
+    ? `${error.message} ${describe(error.cause)}`
+    : reasonOf(error)
+}
+
+function exitCodeFor(error: LeaseError, { conflictExitCode }: RunSettings): number {
+  if (error instanceof LeaseHeldError) return conflictExitCode
+  if (error instanceof LeaseLostError) return EXIT.lost
+  return isTemporary(error) ? EXIT.unreachable : EXIT.usage
+}

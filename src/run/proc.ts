@@ -1,0 +1,167 @@
+/** Reads Linux's /proc: processes, their descriptors, and TCP sockets. */
+import { lstatSync, readFileSync, readdirSync, readlinkSync, realpathSync } from 'node:fs'
+import type { Socket } from 'node:net'
+import { endianness } from 'node:os'
+import { basename, dirname, resolve } from 'node:path'
+import { codeOf } from '../base/errors.ts'
+
+/** /proc/net is a link to this directory. systemd's `ProcSubset=pid` hides that link. */
+const NET = 'self/net'
+
+export interface ProcessStatus {
+  readonly pid: number
+  /** The first 15 bytes of the program's name. */
+  readonly name: string
+  readonly isDead: boolean
+  readonly parent: number
+  readonly group: number
+  readonly session: number
+  readonly foregroundGroup: number
+  readonly startedAt: number
+}
+
+export function hasProc(): boolean {
+  return ownStatus() !== undefined
+}
+
+/** Without them, `findPeer` finds nothing. */
+export function hasSocketTables(): boolean {
+  return hasProc() && readProc(`${NET}/tcp`) !== undefined
+}
+
+/** Whether /proc omits the processes that this one may not inspect, as with systemd's `ProtectProc`. */
+export function hidesProcesses(): boolean {
+  return /^\S+ \/proc proc \S*hidepid=/m.test(readProc('self/mounts') ?? '')
+}
+
+export function listProcesses(): ProcessStatus[] {
+  return readdirSync('/proc').flatMap((name) => (/^\d+$/.test(name) ? (statusOf(name) ?? []) : []))
+}
+
+/** Whether this process is in the foreground of a terminal. False without /proc. */
+export function isInForeground(): boolean {
+  const self = ownStatus()
+  return self !== undefined && self.group === self.foregroundGroup
+}
+
+/** Undefined if /proc is missing, or shows the ids of another PID namespace. */
+export function ownStatus(): ProcessStatus | undefined {
+  const self = statusOf('self')
+  return self?.pid === process.pid ? self : undefined
+}
+
+/** The field numbers are those of proc_pid_stat(5). */
+function statusOf(name: string): ProcessStatus | undefined {
+  const text = readProc(`${name}/stat`)
+  if (text === undefined) return undefined
+  const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
+  const field = (number: number) => Number(fields[number - 3])
+  return {
+    pid: Number.parseInt(text),
+    name: text.slice(text.indexOf('(') + 1, text.lastIndexOf(')')),
+    // Other threads can outlive the main thread.
+    isDead: fields[0] === 'Z' && field(20) <= 1,
+    parent: field(4),
+    group: field(5),
+    session: field(6),
+    foregroundGroup: field(8),
+    startedAt: field(22),
+  }
+}
+
+/** Undefined if the process has ended, or belongs to another user. */
+export function readProc(file: string): string | undefined {
+  return attempt(() => readFileSync(`/proc/${file}`, 'latin1'))
+}
+
+/** What each descriptor refers to: a path, or text such as `socket:[INODE]`. Empty if the process cannot be inspected. */
+export function readDescriptors(pid: number): Map<number, string> {
+  const targets = new Map<number, string>()
+  for (const fd of attempt(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
+    const target = attempt(() => readlinkSync(`/proc/${pid}/fd/${fd}`))
+    if (target !== undefined) targets.set(Number(fd), target)
+  }
+  return targets
+}
+
+/** Whether the kernel denies a look at the descriptors of a process. It may allow listing their numbers. */
+export function hidesDescriptors(pid: number): boolean {
+  try {
+    const [first] = readdirSync(`/proc/${pid}/fd`)
+    if (first !== undefined) readlinkSync(`/proc/${pid}/fd/${first}`)
+    return false
+  } catch (error) {
+    return codeOf(error) === 'EACCES' || codeOf(error) === 'EPERM'
+  }
+}
+
+/** The descriptor of this process that `path` names, such as 0 for /dev/stdin. The path must be one that can be opened. */
+export function findDescriptor(path: string): number | undefined {
+  const target = attempt(() => readlinkSync(path))
+  const folder = attempt(() => realpathSync.native(dirname(path)))
+  if (target === undefined || folder === undefined) return undefined
+  if (!/^\/proc\/\d+(\/task\/\d+)?\/fd$/.test(folder))
+    return findDescriptor(resolve(folder, target))
+  // The folder may be that of the calling shell.
+  const fd = Number(basename(path))
+  return readDescriptors(process.pid).get(fd) === target ? fd : undefined
+}
+
+/**
+ * The descriptors that this process has inherited. Call it before any file or socket is opened. Otherwise the command
+ * would get whatever has that number later, such as the watchdog's pipe.
+ *
+ * Node marks the low ones close-on-exec like its own, so only their kind tells them apart. Its own are anonymous inodes, and
+ * pipes of which it has both ends. The jobserver of make is such a pipe too, but the parent also has that one.
+ * Node's spare descriptor for /dev/null is listed too, which does no harm.
+ */
+export function listInherited(): number[] {
+  if (!hasProc()) return []
+  const own = [...readDescriptors(process.pid)]
+  const ofParent = new Set(readDescriptors(process.ppid).values())
+  // The permissions of a link show whether the descriptor reads or writes.
+  const modeOf = (fd: number) => lstatSync(`/proc/self/fd/${fd}`).mode
+  const isInternal = (fd: number, target: string) =>
+    target.startsWith('anon_inode:') ||
+    (target.startsWith('pipe:') &&
+      !ofParent.has(target) &&
+      own.some(([other, same]) => same === target && modeOf(other) !== modeOf(fd)))
+  return own.flatMap(([fd, target]) => (isInternal(fd, target) ? [] : fd))
+}
+
+/** The other end of a connection on loopback, as `readDescriptors` names it. Undefined if no process has it open. */
+export function findPeer(socket: Socket): string | undefined {
+  const { localAddress = '', localPort = 0, remoteAddress = '', remotePort = 0 } = socket
+  // Java reaches an IPv4 address from an IPv6 socket.
+  for (const table of remoteAddress.includes('.') ? ['tcp', 'tcp6'] : ['tcp6']) {
+    const ends = `: ${encodeEnd(table, remoteAddress, remotePort)} ${encodeEnd(table, localAddress, localPort)} `
+    // Rows move while the table is read, so one reading can miss a socket.
+    const findRow = () =>
+      readProc(`${NET}/${table}`)
+        ?.split('\n')
+        .find((row) => row.includes(ends))
+    const inode = (findRow() ?? findRow())?.trim().split(/ +/)[9]
+    if (inode !== undefined && inode !== '0') return `socket:[${inode}]`
+  }
+  return undefined
+}
+
+/** The tables print an address as 32-bit words in the machine's byte order. The only IPv6 address here is ::1. */
+function encodeEnd(table: string, address: string, port: number): string {
+  const bytes = Buffer.alloc(16)
+  bytes.set(
+    address === '::1' ? [0, 0, 0, 0, 0, 1] : [255, 255, ...address.split('.').map(Number)],
+    10,
+  )
+  if (endianness() === 'LE') bytes.swap32()
+  const hex = bytes.toString('hex', table === 'tcp' ? 12 : 0)
+  return `${hex}:${port.toString(16).padStart(4, '0')}`.toUpperCase()
+}
+
+function attempt<T>(read: () => T): T | undefined {
+  try {
+    return read()
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,71 @@
+/** Explains failed requests, because many programs do not show the body of an error response. */
+import type http from 'node:http'
+import { isReadOnly } from '../base/methods.ts'
+import { MAX_BYTES } from '../client/body.ts'
+import type { Problem } from '../client/errors.ts'
+import { decodeScope } from '../client/headers.ts'
+import type { Ownership } from './ownership.ts'
+import { repeatFlag } from './settings.ts'
+
+/** Leaves out the query, which can hold credentials. */
+export function describeRequest({ method = '', url = '' }: http.IncomingMessage): string {
+  return `${method} ${url.replace(/[?#].*/s, '')}`
+}
+
+export function describeFailure(
+  req: http.IncomingMessage,
+  { statusCode = 0, headers }: http.IncomingMessage,
+): string {
+  return `${describeRequest(req)} failed with ${statusCode} (Fencing-Result: ${String(headers['fencing-result'])})`
+}
+
+/** See `ErrorResponse.text`. The start of a long body is enough, because the proxy's own are short. */
+export function readBody(
+  { method }: http.IncomingMessage,
+  response: http.IncomingMessage,
+): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    let body = ''
+    response.on('data', (chunk: Buffer) => {
+      if (body.length < MAX_BYTES) body += chunk.toString()
+      else resolve(body)
+    })
+    // An ingress may have compressed the body.
+    const isReadable = method !== 'HEAD' && response.headers['content-encoding'] === undefined
+    response.once('close', () => resolve(response.complete && isReadable ? body : undefined))
+  })
+}
+
+/** Node sets `req` on every response that a client receives, but its types omit it. */
+type Response = http.IncomingMessage & { readonly req?: http.ClientRequest }
+
+/** The proxy's advice is for programs that handle tokens. The user of `run` has only its flags. */
+export function adviseOn(
+  { headers, req }: Response,
+  { detail = '' }: Problem,
+  { leases }: Ownership,
+): string {
+  const owned = leases.map(({ scope }) => scope)
+  const [scope = ''] = String(headers['fencing-scope'] ?? '')
+    .split(', ')
+    .map(decodeScope)
+  const result = String(headers['fencing-result'])
+  // A route that takes only declared names has no scope of its own, and its explanation lists the names.
+  const needsScope = ['unissued', 'unscoped'].includes(result) && scope !== ''
+  const method = req?.method ?? ''
+  if (isReadOnly(method) && (needsScope || result === 'unmatched'))
+    return `${method} only reads, but the proxy treats it as a write. Add an earlier route to the proxy's configuration, with methods: [${method}] and mode: pass.`
+  if (needsScope && !owned.includes(scope))
+    return `It writes to ${scope}, but this run owns only ${owned.join(', ')}. Add ${repeatFlag('--scope', [scope])}.`
+  // The proxy's own text may recommend `run`.
+  if (result === 'missing')
+    return "The proxy expects the token in another header. Name the proxy's token.header with --token-header."
+  return detail
+}
+
+/** For a command with `{url}` in a nested run. A request for another scope or route was probably meant for that run. */
+export function addNestingAdvice({ headers }: http.IncomingMessage, advice: string): string {
+  if (!['unissued', 'unscoped', 'unmatched'].includes(String(headers['fencing-result'])))
+    return advice
+  return `{url} is the outer run's URL, also inside a nested run. If the request was meant for the nested run, use $FENCING_URL there. Otherwise: ${advice}`
+}

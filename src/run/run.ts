@@ -1,0 +1,214 @@
+/** Runs a command under leases. This file holds the order: own, listen, start; then stop, end, release. */
+import { once } from 'node:events'
+import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises'
+import { formatDuration } from '../base/duration.ts'
+import { asError } from '../base/errors.ts'
+import { HIDDEN } from '../base/text.ts'
+import { STOP_SIGNALS, startChild } from './child.ts'
+import { withholdKeys } from './descriptors.ts'
+import { environmentOf } from './environment.ts'
+import { EXIT, RunError, exitCodeOf, type ExitStatus } from './exit.ts'
+import { Forwarder } from './forwarder.ts'
+import { listen } from './listener.ts'
+import { describeNesting } from './nesting.ts'
+import { Outcomes } from './outcomes.ts'
+import { CANCEL_WITHIN_MS, describe, own, type Ownership } from './ownership.ts'
+import { PeerGuard } from './peer-guard.ts'
+import { hasNestedUrl, hasOuterUrl, replaceUrl } from './placeholder.ts'
+import { isInForeground } from './proc.ts'
+import { readSettings, type RunFlags, type RunSettings } from './settings.ts'
+import { startWatchdog, type Watchdog } from './watchdog.ts'
+
+const MAX_NAMED_PROCESSES = 10
+
+/** What a run needs from the process. */
+interface Host {
+  /** Resolves with the first signal that asks for a stop. */
+  readonly stopSignal: Promise<NodeJS.Signals>
+  /** A run sets this when it has its own signal handlers. */
+  readonly hooks: { ownsSignals?: true }
+  readonly say: (message: string) => void
+}
+
+interface Run {
+  readonly command: readonly string[]
+  readonly settings: RunSettings
+  readonly watchdog: Watchdog
+  readonly descriptors: readonly number[]
+  /** Aborted by a stop signal. It counts only until the command starts. */
+  readonly interrupted: AbortSignal
+  readonly say: (message: string) => void
+}
+
+/** Resolves to the exit code, unless the process dies of SIGINT. `inherited` comes from `listInherited`. */
+export async function run(
+  host: Host,
+  command: readonly string[],
+  flags: RunFlags,
+  inherited: readonly number[],
+): Promise<number> {
+  const status = await runCommand(host, command, flags, inherited)
+  if (status !== 'SIGINT') return status
+  process.removeAllListeners(status).kill(process.pid, status)
+  // The first process of a container survives that.
+  return exitCodeOf(status)
+}
+
+async function runCommand(
+  host: Host,
+  command: readonly string[],
+  flags: RunFlags,
+  inherited: readonly number[],
+): Promise<ExitStatus> {
+  // Messages quote the proxy's responses, which must not control the terminal.
+  const say = (message: string) => host.say(message.replace(HIDDEN, ' '))
+  // A closed pipe must not end the run. Also, Node makes a pipe non-blocking when it first opens the stream,
+  // and that must not happen under the running command.
+  process.stderr.on('error', () => undefined)
+  let watchdog: Watchdog | undefined
+  try {
+    const settings = await readSettings(flags, process.env)
+    const descriptors = withholdKeys(inherited, flags, settings)
+    const interrupted = takeSignals(host)
+    watchdog = await startWatchdog(settings.graceMs)
+    return await runAsOwner({ command, settings, watchdog, descriptors, interrupted, say })
+  } catch (error) {
+    if (!(error instanceof RunError)) throw error
+    // Only --conflict-exit-code makes an error exit with 0. cron would mail the message.
+    if (error.exitCode !== 0) say(error.message)
+    if (error instanceof Interrupted) {
+      // The client releases a grant that was on its way in the background. Nothing else keeps the process alive.
+      await watchdog?.close()
+      await Promise.race([
+        once(process, 'beforeExit'),
+        delay(CANCEL_WITHIN_MS, undefined, { ref: false }),
+      ])
+    }
+    return error.exitCode
+  } finally {
+    await watchdog?.close()
+  }
+}
+
+class Interrupted extends RunError {}
+
+function takeSignals({ hooks, stopSignal }: Host): AbortSignal {
+  const interrupted = new AbortController()
+  const interrupt = (signal: NodeJS.Signals) => {
+    const isTyped = signal === 'SIGINT' && isInForeground()
+    interrupted.abort(
+      new Interrupted(
+        isTyped ? signal : exitCodeOf(signal),
+        `${signal}: the command was not started`,
+      ),
+    )
+  }
+  hooks.ownsSignals = true
+  void stopSignal.then(interrupt)
+  for (const signal of STOP_SIGNALS) process.on(signal, interrupt)
+  return interrupted.signal
+}
+
+async function runAsOwner(run: Run): Promise<ExitStatus> {
+  const { settings, interrupted, say } = run
+  const warning = await describeNesting(process.env, settings)
+  if (warning !== undefined) say(warning)
+  const ownership = await own(settings, interrupted, say)
+  try {
+    return await supervise(run, ownership)
+  } finally {
+    await ownership.release().catch((error: unknown) => {
+      say(`the lease was not released, and will expire. ${describe(asError(error))}`)
+    })
+  }
+}
+
+/** Resolves when all processes of the command have ended. */
+async function supervise(
+  { command, settings, watchdog, descriptors, interrupted, say }: Run,
+  ownership: Ownership,
+): Promise<ExitStatus> {
+  const outcomes = new Outcomes(settings, ownership, say, hasNestedUrl(command))
+  const forwarder = new Forwarder(settings, ownership, outcomes)
+  const guard = settings.listen && new PeerGuard(say)
+  const local = await listen(
+    forwarder,
+    settings,
+    (socket) => guard?.admits(socket) ?? true,
+    interrupted,
+  )
+  // Node reports a signal after the other events of its turn, so one may still be pending.
+  await nextTurn()
+  interrupted.throwIfAborted()
+  const args = replaceUrl(command, local)
+  const env = environmentOf(process.env, local, ownership, settings)
+  const failure = firstFailure(settings, ownership, forwarder)
+  // This must follow `firstFailure`, whose listener misses a loss that has already happened.
+  if (ownership.signal.aborted) throw lossOf(ownership)
+  const child = await startChild(args, {
+    env,
+    watchdog,
+    descriptors,
+    isSingleChild: settings.isSingleChild,
+  })
+  guard?.allow(child.processes)
+
+  const first = await Promise.race([failure, child.status])
+  const hasExited = !(first instanceof RunError)
+  const leftovers = hasExited ? child.processes.describe() : []
+  const result = hasExited ? resultOf(first, ownership, forwarder) : first
+  forwarder.stop()
+  // The signals go first, because a full pipe blocks a message.
+  const ended = child.processes.end(settings.graceMs)
+  if (result instanceof RunError) say(result.message)
+  else if (!interrupted.aborted && result !== 'SIGINT') {
+    if (forwarder.hasRequests) outcomes.conclude(result !== 0)
+    else say(hasOuterUrl(command, process.env) ? NO_NESTED_REQUESTS : NO_REQUESTS)
+  }
+  if (leftovers.length > 0) say(describeLeftovers(leftovers))
+  if (await ended) await child.status
+  else say('a process of the command could not be killed; its requests are no longer forwarded')
+  return result instanceof RunError ? result.exitCode : result
+}
+
+function resultOf(
+  status: ExitStatus,
+  ownership: Ownership,
+  { outage }: Forwarder,
+): ExitStatus | RunError {
+  // After a pause, the command's exit can be noticed before the lease's timer runs.
+  if (ownership.signal.aborted) return lossOf(ownership)
+  return status === 'SIGINT' ? status : (outage ?? status)
+}
+
+const NO_REQUESTS =
+  'the command sent no request to {url} or $FENCING_URL. Requests to other URLs get no token from this run.'
+
+const NO_NESTED_REQUESTS =
+  "the command sent no request to this nested run. An outer run has replaced {url} with its own URL. Use $FENCING_URL instead, as in sh -c 'curl $FENCING_URL/path'."
+
+function describeLeftovers(names: readonly string[]): string {
+  const more = names.length - MAX_NAMED_PROCESSES
+  const list =
+    names.slice(0, MAX_NAMED_PROCESSES).join(', ') + (more > 0 ? ` and ${more} more` : '')
+  return `ending what the command left running: ${list}. If their work matters, let the command wait for them.`
+}
+
+/** Resolves with the first reason to end the command. */
+function firstFailure(
+  { maxTimeMs }: RunSettings,
+  ownership: Ownership,
+  forwarder: Forwarder,
+): Promise<RunError> {
+  return new Promise((resolve) => {
+    ownership.signal.addEventListener('abort', () => resolve(lossOf(ownership)))
+    forwarder.once('overtaken', resolve)
+    if (maxTimeMs === undefined) return
+    const message = `the command has run for longer than --max-time ${formatDuration(maxTimeMs)}`
+    setTimeout(() => resolve(new RunError(EXIT.maxTime, message)), maxTimeMs)
+  })
+}
+
+function lossOf({ signal }: Ownership): RunError {
+  return new RunError(EXIT.lost, describe(asError(signal.reason)))
+}

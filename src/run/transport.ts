@@ -1,0 +1,99 @@
+/** Connections to the proxy. */
+import { once } from 'node:events'
+import http from 'node:http'
+import https from 'node:https'
+import net, { isIP } from 'node:net'
+import { asError, codeOf } from '../base/errors.ts'
+import { pause } from '../client/timers.ts'
+import type { RunSettings } from './settings.ts'
+
+/** Idle connections close before a server would close them, so that no request races with that. */
+const IDLE_MS = 4_000
+
+const RECONNECT_MS = 200
+
+/** Takes a connected `socket` from a request's options, as Node's agent for HTTPS does. */
+class PlainAgent extends http.Agent {
+  override createConnection(options: http.ClientRequestArgs & { socket?: net.Socket }) {
+    return options.socket ?? super.createConnection(options)
+  }
+}
+
+export function createAgent({ url, tls }: RunSettings): http.Agent {
+  const options = { keepAlive: true, timeout: IDLE_MS }
+  if (url.protocol === 'http:') return new PlainAgent(options)
+  // Node would take the name from the Host header. An address is verified, but not sent (RFC 6066, 3).
+  const servername = isIP(hostnameOf(url)) === 0 ? url.hostname : ''
+  return new https.Agent({ ...options, ...tls, servername })
+}
+
+export function hasIdleConnection({ freeSockets }: http.Agent): boolean {
+  return Object.values(freeSockets).some((sockets) => sockets?.some(({ writable }) => writable))
+}
+
+/** Tries to connect until `signal` is aborted, and then resolves to undefined. */
+export async function connect(
+  url: URL,
+  signal: AbortSignal,
+  onFailure: (error: Error) => void,
+): Promise<net.Socket | undefined> {
+  while (!signal.aborted) {
+    const socket = net.connect({
+      host: hostnameOf(url),
+      port: portOf(url),
+      noDelay: true,
+      keepAlive: true,
+    })
+    try {
+      await once(socket, 'connect', { signal })
+      return socket
+    } catch (error) {
+      socket.destroy()
+      if (codeOf(error) === 'ABORT_ERR') break
+      onFailure(asError(error))
+    }
+    await pause(RECONNECT_MS, signal)
+  }
+  return undefined
+}
+
+export function portOf({ protocol, port }: URL): number {
+  return port === '' ? (protocol === 'http:' ? 80 : 443) : Number(port)
+}
+
+/** Without the brackets of an IPv6 address. */
+export function hostnameOf(url: URL): string {
+  return url.hostname.replace(/^\[|\]$/g, '')
+}
+
+/** A `fetch` for lease requests. The global one can send neither a client certificate nor another `Host`. */
+export function createFetch(settings: RunSettings): typeof fetch {
+  const agent = createAgent(settings)
+  const { url, host = url.host } = settings
+  return async (input, { method, headers, body, signal } = {}) => {
+    const request = (url.protocol === 'http:' ? http : https).request(
+      input instanceof Request ? input.url : input,
+      {
+        agent,
+        method,
+        headers: { ...Object.fromEntries(new Headers(headers)), host },
+        signal: signal ?? undefined,
+      },
+    )
+    // An error after the response's head also fails its body.
+    request.on('error', () => undefined).end(body)
+    const [response] = (await once(request, 'response')) as [http.IncomingMessage]
+    const { statusCode: status = 0 } = response
+    if (status === 204) response.resume()
+    const retryAfter = response.headers['retry-after']
+    return new Response(status === 204 ? null : response, {
+      status,
+      headers: retryAfter === undefined ? {} : { 'Retry-After': retryAfter },
+    })
+  }
+}
+
+/** An error's message on one line. The error for a name with several addresses has only a code. */
+export function reasonOf(error: Error): string {
+  return error.message === '' ? (codeOf(error) ?? error.name) : error.message.trim()
+}

@@ -1,0 +1,79 @@
+/**
+ * Starts the process that ends the command if `run` dies. Most runs never need `watchdog-program.ts`, and Node starts
+ * slowly and takes much memory. So a shell waits in its place.
+ */
+import { spawn } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import { fileURLToPath } from 'node:url'
+import { asError } from '../base/errors.ts'
+import { RUN_WATCHDOG } from '../base/paths.ts'
+
+export interface Watchdog {
+  /** Marks the environment of the command's processes. */
+  readonly runId: string
+  watch(pid: number): void
+  close(): Promise<void>
+}
+
+/** Its arguments are the command line of `watchdog-program.ts`. */
+function waitInShell(graceMs: number): string {
+  return `
+    trap '' TERM INT HUP QUIT USR1 USR2
+    echo ready
+    # The process id has no newline, so this returns only when "run" has ended.
+    read -r pid || true
+    # A signal can end Node while it starts.
+    for attempt in 1 2 3; do "$@" "$pid" >/dev/null && exit; done
+
+    # Node or the program has been uninstalled. The shell can reach only the command and its process group.
+    [ -n "$pid" ] || exit
+    if kill -0 "-$pid"; then target=-$pid; else target=$pid; fi
+    kill -TERM "$target" && kill -CONT "$target" || exit
+    seconds=${Math.ceil(graceMs / 1000)}
+    while [ "$seconds" -gt 0 ]; do
+      sleep 1
+      kill -0 "$target" || exit
+      seconds=$((seconds - 1))
+    done
+    kill -KILL "$target"`
+}
+
+export async function startWatchdog(graceMs: number): Promise<Watchdog> {
+  const runId = randomUUID()
+  const args = [fileURLToPath(RUN_WATCHDOG), runId, `${graceMs}`]
+  const inShell = ['-c', waitInShell(graceMs), 'fencing-proxy-watchdog', process.execPath, ...args]
+  try {
+    return await start(runId, '/bin/sh', inShell)
+  } catch {
+    // Some images have no shell.
+    return start(runId, process.execPath, args)
+  }
+}
+
+async function start(runId: string, program: string, args: readonly string[]): Promise<Watchdog> {
+  const watchdog = spawn(program, args, {
+    // It has to survive a SIGKILL to this process's group.
+    detached: true,
+    stdio: ['pipe', 'pipe', 'ignore'],
+    // The command may remove the current folder.
+    cwd: '/',
+    // If the shell is bash, TMOUT would limit its `read`.
+    env: { ...process.env, NODE_OPTIONS: undefined, TMOUT: undefined },
+  })
+  if (watchdog.pid === undefined) throw asError((await once(watchdog, 'error'))[0])
+  const exited = once(watchdog, 'exit')
+  const isReady = await Promise.race([
+    once(watchdog.stdout, 'data').then(() => true),
+    exited.then(() => false),
+  ])
+  if (!isReady) throw new Error('the watchdog process did not start')
+  return {
+    runId,
+    watch: (pid) => void watchdog.stdin.write(`${pid}`),
+    async close() {
+      watchdog.kill('SIGKILL')
+      await exited
+    },
+  }
+}

@@ -1,0 +1,100 @@
+/** The session of a command that opens a store itself. */
+import { randomUUID } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { formatCommandInfo, type Marker } from '../core/store/metadata.ts'
+import {
+  StoreError,
+  type Commit,
+  type Committed,
+  type Refused,
+  type Store,
+} from '../core/store/store.ts'
+
+const EMPTY = {
+  evicts: [],
+  presenceDeletes: [],
+  returns: [],
+  raises: [],
+  leasePuts: [],
+  leaseDeletes: [],
+}
+
+const REFUSALS: Readonly<Record<Refused['refused'], string>> = {
+  evicted: 'the same command has begun elsewhere, or this one stalled; run it again',
+  lost: 'the shared store has lost data that it had acknowledged; check its servers, then run "fencing-proxy store resume"',
+  halted:
+    'the shared store has lost marks, and refuses commits until you run "fencing-proxy store resume"',
+}
+
+/** A replicated store may need several seconds to elect a new leader. */
+const MAX_TRIES = 6
+
+export async function retry<T>(attempt: () => Promise<T>): Promise<T> {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await attempt()
+    } catch (error) {
+      if (!(error instanceof StoreError) || error instanceof RefusedError) throw error
+      if (tries === MAX_TRIES) throw error
+      await sleep(1_000)
+    }
+  }
+}
+
+/** Numbers the commits of one session, and retries those that fail. Each commit must be idempotent. */
+export class CommandSession {
+  /** Metadata in the replicas' format. */
+  readonly about: string
+  readonly #store: Store
+  #name = ''
+  #number = 0n
+  #acknowledged = 0n
+
+  /** Replicas evict the session after `silenceMs` without a commit. */
+  constructor(store: Store, command: string, silenceMs: number, marker?: Marker) {
+    this.about = formatCommandInfo(command, silenceMs, marker)
+    this.#store = store
+  }
+
+  get name(): string {
+    return this.#name
+  }
+
+  begin(): Promise<Committed> {
+    return retry(() => {
+      // Use a new name, because a failed attempt may still have opened its session.
+      this.#name = randomUUID()
+      return this.#commit({ opens: this.about })
+    })
+  }
+
+  commit(changes: Partial<Commit>): Promise<Committed> {
+    return retry(() => this.#commit(changes))
+  }
+
+  async end(): Promise<void> {
+    try {
+      await this.#commit({ evicts: [{ session: this.#name, number: this.#number + 1n }] })
+    } catch (error) {
+      // The replicas will evict the session.
+      if (!(error instanceof StoreError)) throw error
+    }
+  }
+
+  async #commit(changes: Partial<Commit>): Promise<Committed> {
+    const number = ++this.#number
+    const response = await this.#store.commit({
+      ...EMPTY,
+      ...changes,
+      session: this.#name,
+      number,
+      acknowledged: this.#acknowledged,
+    })
+    if (response.refused !== undefined) throw new RefusedError(REFUSALS[response.refused])
+    this.#acknowledged = number
+    return response
+  }
+}
+
+/** A refusal that a retry cannot fix. */
+class RefusedError extends StoreError {}

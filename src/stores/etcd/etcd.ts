@@ -1,0 +1,600 @@
+import type { Token } from '../../base/token.ts'
+import { cachedCount } from '../cached-count.ts'
+import {
+  ignoreStoreError,
+  StoreError,
+  type Commit,
+  type Committed,
+  type ImportedKey,
+  type Inspection,
+  type LeaseRow,
+  type MarkRow,
+  type Notice,
+  type Raise,
+  type Raised,
+  type Refused,
+  type Session,
+  type SharedStore,
+  type StoreEvents,
+  type Usage,
+} from '../../core/store/store.ts'
+import type { EtcdSettings } from './access.ts'
+import { EtcdConnection } from './connection.ts'
+import { LoggedOutError } from './errors.ts'
+import { ImportedKeys } from '../legacy/etcd/imported-keys.ts'
+import type { Txn } from './link.ts'
+import { EtcdMaintenance } from './maintenance.ts'
+import { readUsage } from './quota.ts'
+import type { KeyValue, TxnResponse } from './etcd_pb.ts'
+import {
+  buildIssue,
+  buildRaise,
+  deletePresence,
+  readRaises,
+  refuseIssue,
+  type RaiseOp,
+  type RaiseContext,
+  type RaisesOutcome,
+  type Seen,
+} from './raise.ts'
+import { atLeast, digits, is, Keys, numberIn, putEvicted, tokenIn, writeLease } from './records.ts'
+import { EtcdReader } from './reader.ts'
+import { EtcdRecovery } from './recovery.ts'
+import { stateOf, writeState, type State } from './state.ts'
+import {
+  byName,
+  equals,
+  found,
+  get,
+  getAll,
+  inGroups,
+  inner,
+  inOrder,
+  isAbove,
+  isBelow,
+  noneSince,
+  put,
+  remove,
+  removeAll,
+  rowsBelow,
+  text,
+  txn,
+  unchanged,
+  ungrouped,
+  type Op,
+  type Replies,
+} from './txn.ts'
+import {
+  MAX_STEPS,
+  MAX_NOTIFIED,
+  needsLeader,
+  stepsOf,
+  takePart,
+  type RaiseStep,
+  type Step,
+} from './steps.ts'
+import { isHistoryKept, sweep, sweepOwn } from './upkeep.ts'
+import { Wanted, type WantedRead } from './wanted.ts'
+
+export type { EtcdSettings }
+
+/**
+ * A store in etcd 3.4 or later. `records.ts` describes the keys.
+ *
+ * A commit is one etcd transaction. It compares the session's commit number, so a delayed commit has no effect.
+ * etcd can compare and write, but cannot compute. Therefore:
+ * - A raise is a nested transaction, with branches for a token below, at and above the mark.
+ * - A lease's next token is computed here, from a mark that was read earlier. The raise checks that the mark is
+ *   unchanged, and is retried otherwise.
+ * - The state and the leader seldom change. They are cached from the last response, and compared.
+ *
+ * etcd limits the size of a transaction. So a large commit is split into parts, as is one that names a scope
+ * twice. Each part is numbered between this commit and the next. If a later part fails, the commit may be
+ * partly applied. That is no worse than a commit without a response, because scopes are independent.
+ *
+ * etcd's own leases are not used, because a deposed etcd leader may continue to renew and revoke them.
+ */
+export function openEtcd(settings: EtcdSettings, events: StoreEvents): SharedStore {
+  return new EtcdStore(settings, events)
+}
+
+/** How long etcd may take for each request of a commit. */
+const COMMIT_MS = 1_000
+/** The time limit for any other request. */
+const READ_MS = 2_000
+/** The maximum number of attempts at a transaction that had no effect. */
+const MAX_TRIES = 5
+
+const BUSY = 'too many conflicts with concurrent changes to the same records'
+
+/** The operations of a part, in their order. Only the first commit to a store has the last two. */
+const SUCCESS = [
+  'putSession',
+  'writes',
+  'raises',
+  'sessions',
+  'metadata',
+  'wanted',
+  'leader',
+  'putState',
+  'newState',
+] as const
+/** What is read instead if a comparison fails. */
+const FAILURE = ['state', 'leader', 'session', 'eviction'] as const
+
+interface Part {
+  readonly session: string
+  /** The commit number and part index, as stored. */
+  readonly stamp: string
+  /** The session's stored number must be at least this. */
+  readonly since: bigint
+  readonly opens: boolean
+  /** The session's metadata, if it has changed. */
+  readonly about: string | undefined
+  readonly steps: readonly Step[]
+}
+
+interface Done {
+  readonly refused?: undefined
+  readonly committed: Omit<Committed, 'raised'>
+  readonly outcome: RaisesOutcome
+}
+
+/** Values cached from the last response. Each part checks that they are still current. */
+interface View {
+  /** Never halted. */
+  readonly state: State
+  readonly stateRevision: bigint
+  readonly leader: string | undefined
+  readonly leaderRevision: bigint
+}
+
+class EtcdStore implements SharedStore {
+  readonly maxRaises = MAX_STEPS
+  readonly count = cachedCount(() => this.#reader.count())
+  readonly maintenance: EtcdMaintenance
+  readonly #reader: EtcdReader
+  readonly #recovery: EtcdRecovery
+  readonly #imported: ImportedKeys
+  readonly #settings: EtcdSettings
+  readonly #events: StoreEvents
+  readonly #keys: Keys
+  readonly #commits: EtcdConnection
+  /** Reads and the watch use a separate connection, so that their failures never fail a commit. */
+  readonly #reads: EtcdConnection
+  readonly #closing = new AbortController()
+  #view: View = { state: {}, stateRevision: 0n, leader: undefined, leaderRevision: 0n }
+  /** All sessions in the last response. */
+  #living: readonly string[] = []
+  /** The metadata of all sessions. A commit returns it only if it has changed. */
+  #about = { revision: 0n, bySession: new Map<string, string>() }
+  readonly #wanted: Wanted
+  /** By our session: the scopes in which it may be present. */
+  readonly #present = new Map<string, Set<string>>()
+
+  constructor(settings: EtcdSettings, events: StoreEvents) {
+    this.#events = events
+    this.#keys = new Keys(settings.prefix)
+    this.#commits = new EtcdConnection(settings)
+    this.#reads = new EtcdConnection(settings)
+    this.#settings = settings
+    this.maintenance = new EtcdMaintenance((request) => this.#request(request), this.#keys)
+    this.#reader = new EtcdReader((request) => this.#request(request), this.#keys)
+    this.#recovery = new EtcdRecovery((request) => this.#request(request), this.#keys)
+    this.#imported = new ImportedKeys((request) => this.#request(request), this.#keys)
+    this.#wanted = new Wanted(this.#keys, this.#reads, this.#closing.signal)
+  }
+
+  async commit(commit: Commit): Promise<Committed | Refused> {
+    const { session, number, acknowledged, opens, metadata, raises } = commit
+    const steps = stepsOf(commit)
+    const raised = new Map<Raise, Raised>()
+    const blockers = new Map<string, readonly string[]>()
+    let moved = 0
+    for (let index = 0; ; index++) {
+      const part = {
+        session,
+        stamp: `${digits(number)}.${String(index).padStart(6, '0')}`,
+        since: index === 0 ? acknowledged : number,
+        opens: opens !== undefined,
+        about: opens ?? metadata,
+        steps: takePart(steps),
+      }
+      const done = await this.#commitPart(part)
+      if (done.refused !== undefined) {
+        this.#forget(session)
+        if (index === 0) return done
+        throw new StoreError(`a part of the commit was refused: ${done.refused}`)
+      }
+      const { committed, outcome } = done
+      for (const [raise, response] of outcome.raised) raised.set(raise, response)
+      for (const [scope, sessions] of outcome.blockers) blockers.set(scope, sessions)
+      if (outcome.again.length > 0 && ++moved === MAX_TRIES) throw new StoreError(BUSY)
+      steps.unshift(...outcome.again)
+      if (steps.length > 0) continue
+      return {
+        ...committed,
+        blockers,
+        raised: raises.flatMap((raise) => raised.get(raise) ?? []),
+      }
+    }
+  }
+
+  listen(notify: (notice?: Notice) => void): void {
+    this.#wanted.listen(notify)
+  }
+
+  read(scope: string): Promise<MarkRow | undefined> {
+    return this.#reader.read(scope)
+  }
+
+  list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
+    return this.#reader.list(prefix, after, limit)
+  }
+
+  leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
+    return this.#reader.leases(after, limit)
+  }
+
+  lease(scope: string): Promise<LeaseRow | undefined> {
+    return this.#reader.lease(scope)
+  }
+
+  leased(scopes: readonly string[]): Promise<string[]> {
+    return this.#reader.leased(scopes)
+  }
+
+  async sealingKey(fresh: Buffer): Promise<Buffer> {
+    const { sealing } = this.#keys
+    const { responses } = await this.#request({
+      compare: [unchanged(sealing, 0n)],
+      success: [put(sealing, fresh), get(sealing)],
+      failure: [get(sealing)],
+    })
+    const [row] = found(responses.at(-1))
+    if (row === undefined) throw new StoreError('etcd: there is no sealing key')
+    await this.#imported.refresh()
+    return Buffer.from(row.value)
+  }
+
+  importKeys(keys: readonly ImportedKey[]): Promise<void> {
+    return this.#imported.add(keys)
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    return this.#imported.keyOf(scope, token)
+  }
+
+  usage(): Promise<Usage | undefined> {
+    return readUsage(this.#settings)
+  }
+
+  halt(why: string): Promise<void> {
+    return this.#recovery.halt(why)
+  }
+
+  inspect(): Promise<Inspection> {
+    return this.#recovery.inspect()
+  }
+
+  resume(generation: bigint, silent: readonly Session[]): Promise<boolean> {
+    return this.#recovery.resume(generation, silent)
+  }
+
+  importGeneration(generation: bigint): Promise<void> {
+    return this.#recovery.importGeneration(generation)
+  }
+
+  close(): Promise<void> {
+    this.#closing.abort()
+    this.#commits.close()
+    this.#reads.close()
+    return Promise.resolve()
+  }
+
+  /** Commits one part. Retries only if the attempt certainly had no effect. */
+  async #commitPart(part: Part): Promise<Done | Refused> {
+    const scopes = part.steps.flatMap((step) => (step.kind === 'raise' ? step.scope : []))
+    // The watch may report a release before the response arrives.
+    for (const scope of scopes) this.#wanted.waiting.add(scope)
+    for (let tries = 1; ; tries++) {
+      try {
+        const raises = await this.#compose(part)
+        const wanted = this.#wanted.read(part.session)
+        const request = this.#transaction(part, [...raises.values()], wanted.op)
+        const response = await this.#commits.txn(request, COMMIT_MS)
+        if (response.succeeded) return await this.#finish(part, raises, wanted, response)
+        const refused = this.#handleConflict(part, response)
+        if (refused !== undefined) return { refused }
+        if (tries === MAX_TRIES) throw new StoreError(BUSY)
+      } catch (error) {
+        for (const scope of scopes) this.#present.get(part.session)?.add(scope)
+        if (!(error instanceof LoggedOutError) || tries === MAX_TRIES) throw error
+      }
+    }
+  }
+
+  /** Builds the operations for a part's raises. Issuing a lease needs a read of the mark first. */
+  async #compose({ session, steps }: Part): Promise<Map<RaiseStep, RaiseOp>> {
+    const { state, leader } = this.#view
+    const evicted = new Set(steps.map((step) => (step.kind === 'evict' ? step.session : undefined)))
+    const others = this.#living.filter((other) => other !== session && !evicted.has(other))
+    const context: RaiseContext = {
+      keys: this.#keys,
+      session,
+      floor: state.floor,
+      issueFloor: state.issueFloor,
+      others: others.slice(0, MAX_NOTIFIED),
+    }
+    const raises = steps.filter((step) => step.kind === 'raise')
+    const issues = leader === session ? raises.filter(needsLeader) : []
+    const seen = await this.#readScopes(issues)
+    return new Map(
+      raises.map((step) => {
+        const { raise } = step
+        if (typeof raise.to === 'bigint') return [step, buildRaise(step, raise.to, context)]
+        const before = seen.get(step)
+        return [
+          step,
+          before ? buildIssue(step, raise.to, before, context) : refuseIssue(step, context),
+        ]
+      }),
+    )
+  }
+
+  async #readScopes(issues: readonly RaiseStep[]): Promise<Map<RaiseStep, Seen>> {
+    if (issues.length === 0) return new Map()
+    const { marks, leases } = this.#keys
+    const gets = issues.flatMap(({ scope }) => [get(marks + scope), get(leases + scope)])
+    const request = { success: inGroups(gets) }
+    const response = await this.#commits.txn(request, COMMIT_MS)
+    const responses = ungrouped(response.responses)
+    return new Map(
+      issues.map((step, i) => {
+        const [mark] = found(responses[i * 2])
+        const [lease] = found(responses[i * 2 + 1])
+        return [step, { mark, lease }]
+      }),
+    )
+  }
+
+  #transaction(part: Part, raises: readonly RaiseOp[], wanted: Op): Txn {
+    const { session, stamp, since, opens, about, steps } = part
+    const keys = this.#keys
+    const { stateRevision, leaderRevision } = this.#view
+    const me = keys.sessions + session
+    const isFirst = stateRevision === 0n
+    const ends = steps.some(({ kind }) => kind === 'end')
+    const writes = [
+      ...(about === undefined ? [] : [put(keys.about + session, about)]),
+      ...steps.flatMap((step) => this.#write(session, step)),
+    ]
+    const raiseOps = raises.map(({ op }) => op)
+    return {
+      compare: [
+        unchanged(keys.state, stateRevision),
+        ...(opens ? [unchanged(me, 0n)] : [isAbove(me, digits(since)), isBelow(me, stamp)]),
+        ...(steps.some(needsLeader) ? [unchanged(keys.leader, leaderRevision)] : []),
+      ],
+      success: inOrder(SUCCESS, {
+        // This put is at the top level, because etcd's quota check ignores writes in nested transactions.
+        putSession: ends ? putEvicted(keys, session) : put(me, stamp),
+        writes: txn([], writes),
+        raises: txn([], raiseOps),
+        sessions: getAll(keys.sessions),
+        metadata:
+          about === undefined
+            ? txn([noneSince(keys.about, this.#about.revision)], [], [getAll(keys.about)])
+            : txn([], [getAll(keys.about)]),
+        wanted,
+        leader: get(keys.leader),
+        // The first commit records the version of the layout.
+        putState: isFirst ? put(keys.state, writeState({})) : undefined,
+        newState: isFirst ? get(keys.state) : undefined,
+      }),
+      failure: inOrder(FAILURE, {
+        state: get(keys.state),
+        leader: get(keys.leader),
+        session: get(me),
+        eviction: get(keys.evicted + session),
+      }),
+    }
+  }
+
+  /** The operations for any step except a raise. */
+  #write(session: string, step: Step): Op[] {
+    const keys = this.#keys
+    const isLeader = this.#view.leader === session
+    switch (step.kind) {
+      case 'raise':
+        return []
+      case 'evict': {
+        const { session: other, number } = step
+        const eviction = [...end(keys, other), putEvicted(keys, other)]
+        return [txn(is(keys.sessions + other, number), eviction)]
+      }
+      case 'end':
+        return [txn([], end(keys, session))]
+      case 'lead':
+        return this.#lead(session, step.over)
+      case 'deletePresence':
+        return [txn([], deletePresence(keys, step.scope, session))]
+      case 'deleteLease': {
+        const lease = keys.leases + step.scope
+        return isLeader ? [txn(is(lease, step.token), [remove(lease)])] : []
+      }
+      case 'putLease': {
+        const { scope, lease } = step
+        if (!isLeader || (this.#view.state.floor ?? 0n) > lease.token) return []
+        const putLease = put(keys.leases + scope, writeLease(lease))
+        return [txn(is(keys.marks + scope, lease.token), [putLease])]
+      }
+      case 'return': {
+        const spent = keys.spent + step.scope
+        return [txn([equals(spent, step.by)], [remove(spent)])]
+      }
+    }
+  }
+
+  #lead(session: string, over: Commit['evicts']): Op[] {
+    const { leader } = this.#view
+    const { sessions, leader: key } = this.#keys
+    const lead = [put(key, session)]
+    if (leader === undefined) return lead
+    const numbers = new Set(over.flatMap((each) => (each.session === leader ? each.number : [])))
+    let otherwise: Op[] = []
+    for (const number of numbers) otherwise = [txn(is(sessions + leader, number), lead, otherwise)]
+    return [txn([unchanged(sessions + leader, 0n)], lead, otherwise)]
+  }
+
+  /** Reads the response to a part that succeeded, and does the work that follows from it. */
+  async #finish(
+    part: Part,
+    raises: ReadonlyMap<RaiseStep, RaiseOp>,
+    wantedRead: WantedRead,
+    { header, responses }: TxnResponse,
+  ): Promise<Done> {
+    const { session } = part
+    const revision = header?.revision ?? 0n
+    const replies = byName(SUCCESS, responses)
+    const numbers = new Map(rowsBelow(this.#keys.sessions, replies.sessions))
+    this.#updateCache(replies, revision, [...numbers.keys()])
+    const about = this.#about.bySession
+    const outcome = readRaises(this.#keys, raises, inner(replies.raises), numbers)
+    this.#trackScopes(part, outcome)
+    if (outcome.notifications.length > 0) await this.#notify(outcome.notifications)
+    await this.#cleanUp(part)
+
+    const { state, leader } = this.#view
+    const sessions = [...numbers].flatMap(([other, stamp]) =>
+      other === session
+        ? []
+        : [{ session: other, number: numberIn(stamp), about: about.get(other) ?? '' }],
+    )
+    const wanted = wantedRead.rows(replies.wanted, revision).map(({ key, value }) => ({
+      scope: text(key).slice(this.#keys.wantedOf(session).length),
+      mark: atLeast(tokenIn(text(value)), state.floor),
+    }))
+    const hasLeader = leader !== undefined && numbers.has(leader)
+    return { committed: { wanted, sessions, leader: hasLeader ? leader : undefined }, outcome }
+  }
+
+  /** Keeps what the next part assumes: the state, the leader, the sessions and their metadata. */
+  #updateCache(
+    replies: Replies<typeof SUCCESS>,
+    revision: bigint,
+    living: readonly string[],
+  ): void {
+    if (replies.newState !== undefined)
+      this.#view = { ...this.#view, ...stateOf(found(replies.newState)[0]) }
+    this.#view = { ...this.#view, ...leaderOf(found(replies.leader)[0]) }
+    this.#living = living
+    const [changed] = inner(replies.metadata).responses
+    if (changed !== undefined)
+      this.#about = { revision, bySession: new Map(rowsBelow(this.#keys.about, changed)) }
+  }
+
+  /** Notes in which scopes the session may be present, and in which it no longer waits. */
+  #trackScopes({ session, opens, steps }: Part, { raised }: RaisesOutcome): void {
+    if (opens) {
+      this.#wanted.opened(session)
+      this.#present.set(session, new Set())
+    }
+    const present = this.#present.get(session)
+    for (const [{ scope, to }, { mark, older }] of raised) {
+      if (typeof to !== 'bigint' || mark === to) present?.add(scope)
+      if (!older) this.#wanted.waiting.delete(scope)
+    }
+    for (const { scope } of steps.filter((step) => step.kind === 'deletePresence')) {
+      this.#wanted.waiting.delete(scope)
+      present?.delete(scope)
+    }
+  }
+
+  /** Deletes what ended sessions have left. Only a session's last commit waits for that. */
+  async #cleanUp({ session, opens, steps }: Part): Promise<void> {
+    if (opens) void this.#maintain(true)
+    else if (steps.some(({ kind }) => kind === 'evict')) void this.#maintain(false)
+    else if (steps.some(({ kind }) => kind === 'end')) await this.#sweepOwn(session)
+  }
+
+  /** Handles a failed comparison. Returns the reason for a refusal, or undefined if the view was only outdated. */
+  #handleConflict(
+    { opens, since, stamp }: Part,
+    { responses }: TxnResponse,
+  ): Refused['refused'] | undefined {
+    const replies = byName(FAILURE, responses)
+    const [state] = found(replies.state)
+    const view = { ...stateOf(state), ...leaderOf(found(replies.leader)[0]) }
+    if (view.state.halted !== undefined) return 'halted'
+    const [me] = found(replies.session)
+    const last = me && text(me.value)
+    if (opens) {
+      if (last !== undefined) throw new StoreError('the session is open already')
+    } else {
+      if (last === undefined) return found(replies.eviction).length === 0 ? 'lost' : 'evicted'
+      const { floor, issueFloor } = this.#view.state
+      const hasLostFloors = state === undefined && (floor ?? issueFloor) !== undefined
+      if (numberIn(last) < since || hasLostFloors) return 'lost'
+      if (last >= stamp) throw new StoreError('a later commit of the session came first')
+    }
+    this.#view = view
+    return undefined
+  }
+
+  /** Notifies sessions that a newer owner waits for them. If this fails, the next raise repeats it. */
+  async #notify(notifications: readonly Op[]): Promise<void> {
+    try {
+      await this.#commits.txn({ success: inGroups(notifications) }, COMMIT_MS)
+    } catch (error) {
+      if (error instanceof StoreError) this.#events.failed(error)
+    }
+  }
+
+  /** If this fails, the next session that opens sweeps all presences. */
+  async #sweepOwn(session: string): Promise<void> {
+    const scopes = this.#present.get(session)
+    this.#forget(session)
+    const send = (request: Txn) => this.#commits.txn(request, COMMIT_MS)
+    if (scopes !== undefined)
+      await sweepOwn(send, this.#keys, session, scopes).catch(ignoreStoreError)
+  }
+
+  #forget(session: string): void {
+    this.#wanted.ended(session)
+    this.#present.delete(session)
+  }
+
+  /** Best-effort maintenance. After a failure, it runs again when the next session opens. */
+  async #maintain(begins: boolean): Promise<void> {
+    const send = (request: Txn) => this.#reads.txn(request, READ_MS)
+    try {
+      await sweep(send, this.#keys)
+      if (begins && (await isHistoryKept(send, this.#keys))) {
+        this.#events.warned(
+          'etcd still has changes that are older than a day. Turn on its auto-compaction, or it runs out of space',
+        )
+      }
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error
+    }
+  }
+
+  /** Retries once, on the next member. The request must be idempotent. */
+  #request(request: Txn): Promise<TxnResponse> {
+    return this.#reads.txn(request, READ_MS).catch(() => this.#reads.txn(request, READ_MS))
+  }
+}
+
+function end(keys: Keys, session: string): Op[] {
+  return [
+    remove(keys.sessions + session),
+    remove(keys.about + session),
+    removeAll(keys.wantedOf(session)),
+  ]
+}
+
+function leaderOf(row: KeyValue | undefined): Pick<View, 'leader' | 'leaderRevision'> {
+  if (row === undefined) return { leader: undefined, leaderRevision: 0n }
+  return { leader: text(row.value), leaderRevision: row.modRevision }
+}

@@ -1,0 +1,174 @@
+import { highest, type Token } from '../../base/token.ts'
+import {
+  OLDER_VERSION,
+  type Lowering,
+  type Maintenance,
+  type ScopeMark,
+  type StoredMark,
+  type StoreStatus,
+} from '../../core/store/maintenance.ts'
+import { isGrant, isOlderVersion, UNKNOWN_HOLDER } from '../../core/store/metadata.ts'
+import { ignoreStoreError, StoreError } from '../../core/store/store.ts'
+import type { Send } from './link.ts'
+import { atLeast, is, readMark, tokenIn, writeMark, writeRaiser, type Keys } from './records.ts'
+import { scanKeys } from './scan.ts'
+import { stateOf, writeState } from './state.ts'
+import {
+  bytes,
+  found,
+  get,
+  getAll,
+  inner,
+  noneSince,
+  put,
+  range,
+  remove,
+  rowsBelow,
+  text,
+  txn,
+  unchanged,
+  type Op,
+} from './txn.ts'
+import { sweep } from './upkeep.ts'
+
+const MAX_TRIES = 5
+
+/** A prune names its scope 11 times, and etcd limits a request to 1.5 MiB. */
+const MAX_SCOPE_BYTES = 100_000
+
+/** The issue floor is part of the state, whose revision every commit compares. So no commit uses an outdated one. */
+export class EtcdMaintenance implements Maintenance {
+  readonly #send: Send
+  readonly #keys: Keys
+
+  constructor(send: Send, keys: Keys) {
+    this.#send = send
+    this.#keys = keys
+  }
+
+  async status(): Promise<StoreStatus> {
+    const { state, hasOlderVersion } = await this.#read()
+    return { floor: state.floor, issueFloor: state.issueFloor, hasOlderVersion }
+  }
+
+  async *scan(prefix: string): AsyncGenerator<StoredMark[]> {
+    const { marks, raisers, setters, leases } = this.#keys
+    // Presences that an ended session has left would keep their marks.
+    await sweep(this.#send, this.#keys).catch(ignoreStoreError)
+    const folders = [raisers, setters, leases]
+    for await (const page of scanKeys(this.#send, marks + prefix)) {
+      const rows = page.map(({ key, value }) => ({ scope: text(key).slice(marks.length), value }))
+      const [first, end] = [rows[0]?.scope ?? '', `${rows.at(-1)?.scope ?? ''}\0`]
+      const { responses } = await this.#send({
+        success: folders.map((folder) => range(bytes(folder + first), bytes(folder + end), {})),
+      })
+      const related = folders.map((folder, i) => new Map(rowsBelow(folder, responses[i])))
+      yield rows.map(({ scope, value }) => {
+        const [raiser, setter, lease] = related.map((values) => values.get(scope))
+        const row = readMark(scope, text(value), [setter, raiser], undefined)
+        const grants = [isGrant(raiser) ? raiser : undefined, lease]
+        const lastGrant = highest(...grants.filter((each) => each !== undefined).map(tokenIn))
+        return { ...row, raisedBy: row.raisedBy, lastGrant }
+      })
+    }
+  }
+
+  async unused(marks: readonly ScopeMark[]): Promise<ScopeMark[]> {
+    const { state } = await this.#read()
+    const unused: ScopeMark[] = []
+    for (const part of partsOf(marks)) {
+      const success = part.map((mark) => this.#ifUnused(mark, state.floor, []))
+      const { responses } = await this.#send({ success })
+      unused.push(...part.filter((_, i) => wasUnused(responses[i])))
+    }
+    return unused
+  }
+
+  async prune(marks: readonly ScopeMark[], floor: Token): Promise<number> {
+    let deleted = 0
+    for (const part of partsOf(marks)) deleted += await this.#prune(part, floor)
+    return deleted
+  }
+
+  async #prune(marks: readonly ScopeMark[], floor: Token): Promise<number> {
+    const keys = this.#keys
+    const folders = [keys.marks, keys.spent, keys.raisers, keys.setters, keys.leases]
+    for (let tries = 0; tries < MAX_TRIES; tries++) {
+      const { state, stateRevision, hasOlderVersion, revision } = await this.#read()
+      if (hasOlderVersion) throw new StoreError(OLDER_VERSION)
+      const rises = (state.issueFloor ?? -1n) < floor
+      const deletions = marks.map((mark) =>
+        this.#ifUnused(
+          mark,
+          state.floor,
+          folders.map((folder) => remove(folder + mark.scope)),
+        ),
+      )
+      const { succeeded, responses } = await this.#send({
+        compare: [unchanged(keys.state, stateRevision), noneSince(keys.about, revision)],
+        success: [
+          ...deletions,
+          ...(rises ? [put(keys.state, writeState({ ...state, issueFloor: floor }))] : []),
+        ],
+      })
+      if (succeeded) return responses.slice(0, marks.length).filter(wasUnused).length
+    }
+    throw new StoreError('replicas keep starting, or another prune is running. Try again')
+  }
+
+  async lower({ session, scope, mark, to, by, lastGrant }: Lowering): Promise<boolean> {
+    const keys = this.#keys
+    const { sessions, revision } = await this.#read()
+    if (sessions.some(([other]) => other !== session)) return false
+    const lowered = writeMark(to, Date.now())
+    const { succeeded, responses } = await this.#send({
+      compare: [noneSince(keys.about, revision), ...is(keys.marks + scope, mark)],
+      success: [
+        put(keys.marks + scope, lowered),
+        put(keys.setters + scope, writeRaiser(to, by)),
+        lastGrant === undefined
+          ? remove(keys.raisers + scope)
+          : put(keys.raisers + scope, writeRaiser(lastGrant, UNKNOWN_HOLDER)),
+        remove(keys.spent + scope),
+        remove(keys.leases + scope),
+      ],
+      failure: [get(keys.marks + scope)],
+    })
+    // A request whose response was lost is sent again.
+    return succeeded || found(responses[0]).some(({ value }) => text(value) === lowered)
+  }
+
+  #ifUnused({ scope, mark }: ScopeMark, floor: Token | undefined, then: Op[]): Op {
+    const keys = this.#keys
+    return txn(
+      [...is(keys.marks + scope, mark), noneSince(keys.presencesIn(scope), 0n)],
+      [txn(is(keys.leases + scope, atLeast(mark, floor)), [], then)],
+    )
+  }
+
+  async #read() {
+    const { state, about } = this.#keys
+    const { responses, header } = await this.#send({ success: [get(state), getAll(about)] })
+    const sessions = rowsBelow(about, responses[1])
+    return {
+      ...stateOf(found(responses[0])[0]),
+      sessions,
+      hasOlderVersion: sessions.some(([, metadata]) => isOlderVersion(metadata)),
+      revision: header?.revision ?? 0n,
+    }
+  }
+}
+
+/** Reads the response to `#ifUnused`. */
+function wasUnused(response: Parameters<typeof inner>[0]): boolean {
+  const { succeeded, responses } = inner(response)
+  return succeeded && !inner(responses[0]).succeeded
+}
+
+/** Splits a batch of very long scopes. */
+function partsOf(marks: readonly ScopeMark[]): (readonly ScopeMark[])[] {
+  const size = marks.reduce((sum, { scope }) => sum + Buffer.byteLength(scope), 0)
+  if (size <= MAX_SCOPE_BYTES || marks.length === 1) return [marks]
+  const half = marks.length >> 1
+  return [...partsOf(marks.slice(0, half)), ...partsOf(marks.slice(half))]
+}

@@ -1,0 +1,180 @@
+import * as z from 'zod'
+import type { Token } from '../../base/token.ts'
+import { StoreError, type LeaseRow, type MarkRow } from '../../core/store/store.ts'
+import { isAbove, isBelow, put, type Comparison, type Op } from './txn.ts'
+
+/**
+ * Keys and values in etcd. Numbers and tokens are written as 32 hex digits, so that byte order equals numeric
+ * order. Other text may follow them.
+ *
+ * | key below the prefix       | value |
+ * |----------------------------|-------|
+ * | `marks/SCOPE`              | the token, and the time of the raise |
+ * | `spent/SCOPE`              | who has spent the mark |
+ * | `raisers/SCOPE`            | the token of the last lease, and who got it; earlier releases store any raiser here |
+ * | `setters/SCOPE`            | a token, and who has raised the mark to it without a lease |
+ * | `imported/SCOPE`           | the token of a migrated lease, and the key that sealed it |
+ * | `leases/SCOPE`             | the token, and the lease as JSON |
+ * | `presences/N/SCOPE/SESSION`| the oldest token that may be in flight |
+ * | `wanted/N/SESSION/SCOPE`   | the mark; a newer owner waits for this session's older writes |
+ * | `sessions/SESSION`         | the number of the last commit, and its part |
+ * | `about/SESSION`            | the session's metadata |
+ * | `buried/SESSION`           | the time of the eviction |
+ * | `swept/SESSION`            | empty; the presences of this evicted session are deleted |
+ * | `master`                   | the leader: the session that may change leases |
+ * | `state`                    | the version of this layout, whether commits are refused, and the floors (state.ts) |
+ * | `sealing`                  | the key that seals tokens |
+ * | `dated`                    | a timestamp, to detect that etcd is never compacted |
+ *
+ * N is the length of the name that follows. It separates the keys of `/jobs/1` from those of `/jobs/1/2`.
+ */
+export class Keys {
+  readonly marks: string
+  readonly leases: string
+  readonly presences: string
+  readonly wanted: string
+  readonly sessions: string
+  readonly about: string
+  readonly evicted: string
+  readonly swept: string
+  readonly leader: string
+  readonly state: string
+  readonly sealing: string
+  readonly dated: string
+  readonly spent: string
+  readonly raisers: string
+  readonly setters: string
+  readonly imported: string
+
+  constructor(prefix: string) {
+    this.marks = `${prefix}marks/`
+    this.leases = `${prefix}leases/`
+    this.presences = `${prefix}presences/`
+    this.wanted = `${prefix}wanted/`
+    this.sessions = `${prefix}sessions/`
+    this.about = `${prefix}about/`
+    this.evicted = `${prefix}buried/`
+    this.swept = `${prefix}swept/`
+    this.leader = `${prefix}master`
+    this.state = `${prefix}state`
+    this.sealing = `${prefix}sealing`
+    this.dated = `${prefix}dated`
+    this.spent = `${prefix}spent/`
+    this.raisers = `${prefix}raisers/`
+    this.setters = `${prefix}setters/`
+    this.imported = `${prefix}imported/`
+  }
+
+  /** The key prefix of a scope's presences. A session name follows it. */
+  presencesIn(scope: string): string {
+    return this.presences + measured(scope)
+  }
+
+  /** The key prefix of a session's notifications. A scope follows it. */
+  wantedOf(session: string): string {
+    return this.wanted + measured(session)
+  }
+}
+
+function measured(name: string): string {
+  return `${name.length}/${name}/`
+}
+
+/** Parses `N/NAME/REST`. */
+export function splitMeasured(text: string): { name: string; rest: string } {
+  const start = text.indexOf('/') + 1
+  const end = start + Number(text.slice(0, start - 1))
+  return { name: text.slice(start, end), rest: text.slice(end + 1) }
+}
+
+const DIGITS = 32
+const NUMBER = /^[0-9a-f]{32}/
+
+export function digits(value: bigint): string {
+  return value.toString(16).padStart(DIGITS, '0')
+}
+
+/** A string that sorts after all values that begin with this number. */
+export function beyond(value: bigint): string {
+  return `${digits(value)}~`
+}
+
+/** Checks that the value of `key` begins with `number`. */
+export function is(key: string, number: bigint): Comparison[] {
+  return [isAbove(key, digits(number)), isBelow(key, beyond(number))]
+}
+
+export function numberIn(value: string): bigint {
+  if (!NUMBER.test(value)) throw damaged('token or session number')
+  return BigInt(`0x${value.slice(0, DIGITS)}`)
+}
+
+export function tokenIn(value: string): Token {
+  return numberIn(value) as Token
+}
+
+export function putEvicted(keys: Keys, session: string): Op {
+  return put(keys.evicted + session, String(Date.now()))
+}
+
+export function writeMark(token: Token, raisedAt: number): string {
+  return `${digits(token)} ${raisedAt}`
+}
+
+export function writeRaiser(token: Token, by: string): string {
+  return `${digits(token)} ${by}`
+}
+
+/** Ignores those of `raisers` that belong to an earlier mark. */
+export function readMark(
+  scope: string,
+  value: string,
+  raisers: readonly (string | undefined)[],
+  floor: Token | undefined,
+): MarkRow {
+  const mark = atLeast(tokenIn(value), floor)
+  const raisedAt = Number(value.slice(DIGITS + 1))
+  if (Number.isNaN(raisedAt)) throw damaged(`mark for ${scope}`)
+  const raiser = raisers.find((each) => each !== undefined && tokenIn(each) === mark)
+  return { scope, mark, raisedAt, raisedBy: raiser?.slice(DIGITS + 1) }
+}
+
+/** The effective mark. */
+export function atLeast(mark: Token, floor: Token | undefined): Token {
+  return floor !== undefined && floor > mark ? floor : mark
+}
+
+export function writeLease(lease: LeaseRow): string {
+  const { token, id, holder, ttlMs, grantedAt, renewedAt, sealed } = lease
+  return `${digits(token)} ${JSON.stringify({ id, holder, ttlMs, grantedAt, renewedAt, sealed })}`
+}
+
+const StoredLease = z.object({
+  id: z.string(),
+  holder: z.string(),
+  ttlMs: z.number(),
+  grantedAt: z.number(),
+  renewedAt: z.number(),
+  // Leases from earlier versions lack this key, and their tokens have no seal.
+  sealed: z.boolean().default(false),
+})
+
+export function readLease(scope: string, value: string): LeaseRow {
+  const rest = parse(StoredLease, value.slice(DIGITS + 1), `lease for ${scope}`)
+  return { scope, token: tokenIn(value), ...rest }
+}
+
+export function parse<T>(schema: z.ZodType<T>, json: string, what: string): T {
+  try {
+    return schema.parse(JSON.parse(json))
+  } catch {
+    // The parser's error may quote the value, and a lease's id is a secret.
+    throw damaged(what)
+  }
+}
+
+function damaged(what: string): StoreError {
+  return new StoreError(
+    `etcd holds a damaged ${what}. Check that nothing else writes below store.prefix`,
+  )
+}

@@ -1,0 +1,98 @@
+import { randomBytes } from 'node:crypto'
+import { joinToken } from '../../base/token.ts'
+import { activeSince } from '../../core/store/sessions.ts'
+import { KEY_BYTES, StoreError, type Inspection, type Session } from '../../core/store/store.ts'
+import type { Send } from './link.ts'
+import { atLeast, numberIn, putEvicted, type Keys } from './records.ts'
+import { stateOf, writeState, type State } from './state.ts'
+import {
+  found,
+  get,
+  getAll,
+  inGroups,
+  noneSince,
+  put,
+  removeAll,
+  rowsBelow,
+  unchanged,
+} from './txn.ts'
+
+const MAX_TRIES = 5
+
+const BUSY = 'too many conflicts with concurrent changes to the state of the store. Try again'
+
+/** Halts and resumes the store. `SharedStore` describes each method. */
+export class EtcdRecovery {
+  readonly #send: Send
+  readonly #keys: Keys
+
+  constructor(send: Send, keys: Keys) {
+    this.#send = send
+    this.#keys = keys
+  }
+
+  async inspect(): Promise<Inspection> {
+    const { state, sessions } = await this.#read()
+    return { isHalted: state.halted !== undefined, sessions }
+  }
+
+  halt(why: string): Promise<void> {
+    return this.#changeState((state) => ({ ...state, halted: why }))
+  }
+
+  importGeneration(generation: bigint): Promise<void> {
+    const floor = joinToken(generation, 0n)
+    return this.#changeState((state) => ({ ...state, floor: atLeast(floor, state.floor) }))
+  }
+
+  async #changeState(change: (state: State) => State): Promise<void> {
+    const keys = this.#keys
+    for (let tries = 0; tries < MAX_TRIES; tries++) {
+      const { state, stateRevision } = await this.#read()
+      const { succeeded } = await this.#send({
+        compare: [unchanged(keys.state, stateRevision)],
+        success: [put(keys.state, writeState(change(state)))],
+      })
+      if (succeeded) return
+    }
+    throw new StoreError(BUSY)
+  }
+
+  /** The next session that opens sweeps the presences of the evicted ones. */
+  async resume(generation: bigint, silent: readonly Session[]): Promise<boolean> {
+    const keys = this.#keys
+    const key = randomBytes(KEY_BYTES)
+    for (let tries = 0; tries < MAX_TRIES; tries++) {
+      const { state, stateRevision, sessions, revision } = await this.#read()
+      if (activeSince(silent, sessions).length > 0) return false
+      const floor = atLeast(joinToken(generation, 0n), state.floor)
+      const { succeeded, responses } = await this.#send({
+        compare: [unchanged(keys.state, stateRevision), noneSince(keys.sessions, revision)],
+        success: [
+          put(keys.state, writeState({ issueFloor: state.issueFloor, floor })),
+          put(keys.sealing, key),
+          ...[keys.imported, keys.leases, keys.sessions, keys.about].map(removeAll),
+          ...inGroups(sessions.map(({ session }) => putEvicted(keys, session))),
+        ],
+        failure: [get(keys.sealing)],
+      })
+      // A request whose response was lost is sent again.
+      if (succeeded || found(responses[0]).some(({ value }) => key.equals(value))) return true
+    }
+    throw new StoreError(BUSY)
+  }
+
+  async #read() {
+    const keys = this.#keys
+    const { responses, header } = await this.#send({
+      success: [get(keys.state), getAll(keys.sessions), getAll(keys.about)],
+    })
+    const about = new Map(rowsBelow(keys.about, responses[2]))
+    const sessions = rowsBelow(keys.sessions, responses[1]).map(([session, stamp]) => ({
+      session,
+      number: numberIn(stamp),
+      about: about.get(session) ?? '',
+    }))
+    return { ...stateOf(found(responses[0])[0]), sessions, revision: header?.revision ?? 0n }
+  }
+}

@@ -1,0 +1,66 @@
+/**
+ * The key `state`, which also has the version of the layout. Every commit compares its revision, so a new
+ * version stops running replicas too.
+ *
+ * Version 1: `{version, halted, floor}`. A store without the key, or without `version` in it, has this version.
+ * Version 2, from the first prune on: `{version, halted, floors: {marks, issue}}`.
+ */
+import * as z from 'zod'
+import type { Floors } from '../../core/store/maintenance.ts'
+import { StoreError } from '../../core/store/store.ts'
+import type { KeyValue } from './etcd_pb.ts'
+import { digits, parse, tokenIn } from './records.ts'
+import { text } from './txn.ts'
+
+const FIRST_VERSION = 1
+const PRUNED_VERSION = 2
+
+/**
+ * The `floor` of version 2. A release that knows no versions ignores new properties, and its `store resume` would
+ * undo a halt. But it exits if `floor` is not a number, and prints the first 32 characters.
+ */
+const NOT_A_NUMBER = ' (pruned: run a newer version)'
+
+export interface State extends Floors {
+  /** Why commits are refused. */
+  readonly halted?: string | undefined
+}
+
+export function writeState({ halted, floor, issueFloor }: State): string {
+  const marks = floor === undefined ? undefined : digits(floor)
+  return JSON.stringify(
+    issueFloor === undefined
+      ? { version: FIRST_VERSION, halted, floor: marks }
+      : {
+          version: PRUNED_VERSION,
+          halted,
+          floor: NOT_A_NUMBER,
+          floors: { marks, issue: digits(issueFloor) },
+        },
+  )
+}
+
+const token = z.string().transform(tokenIn)
+const Versioned = z.object({ version: z.int().positive().default(FIRST_VERSION) })
+const First = z.object({ halted: z.string().optional(), floor: token.optional() })
+const Pruned = First.omit({ floor: true }).extend({
+  floors: z.object({ marks: token.optional(), issue: token }),
+})
+
+/** Throws a `StoreError` if the state is damaged, or has an unknown version. */
+export function stateOf(row: KeyValue | undefined): { state: State; stateRevision: bigint } {
+  if (row === undefined) return { state: {}, stateRevision: 0n }
+  return { state: readState(text(row.value)), stateRevision: row.modRevision }
+}
+
+function readState(value: string): State {
+  const { version } = parse(Versioned, value, 'state')
+  if (version === FIRST_VERSION) return parse(First, value, 'state')
+  if (version > PRUNED_VERSION) {
+    throw new StoreError(
+      `a newer version of fencing-proxy has changed the layout in etcd to version ${version}. Run that version or a newer one`,
+    )
+  }
+  const { halted, floors } = parse(Pruned, value, 'state')
+  return { halted, floor: floors.marks, issueFloor: floors.issue }
+}

@@ -1,0 +1,233 @@
+import { randomBytes } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { formatDuration } from '../base/duration.ts'
+import { nextToken, splitToken, type Token } from '../base/token.ts'
+import { CommandSession, retry } from './command-session.ts'
+import { OLDER_VERSION } from '../core/store/maintenance.ts'
+import {
+  addressOf,
+  hasSameSource,
+  isGrant,
+  isMarker,
+  maxSilenceMsOf,
+  UNKNOWN_HOLDER,
+} from '../core/store/metadata.ts'
+import {
+  MARKER_SILENCE_MS,
+  markerFor,
+  UNFINISHED_MIGRATION,
+} from '../core/store/migration-marker.ts'
+import { batches, pages } from '../core/store/pages.ts'
+import {
+  KEY_BYTES,
+  StoreError,
+  type LeaseRow,
+  type Raise,
+  type SharedStore,
+  type Store,
+} from '../core/store/store.ts'
+
+/** The result of a migration. */
+export interface Migrated {
+  readonly marks: number
+  /** How many scopes already had a higher mark in the new store, which is kept. */
+  readonly ahead: number
+  /** Leases that the new store did not have. */
+  readonly leases: number
+  /** The leases were not copied, because a running replica is the leader of the new store. */
+  readonly isTaken: boolean
+  /** How many leases have invalid tokens, because the new store already had another sealing key. */
+  readonly voided: number
+}
+
+/**
+ * Copies marks, both floors, leases and their keys to another store, which may be in use. Its marks only
+ * rise, and its leases and key are kept. So a migration is idempotent, and must be repeated after a failure.
+ * Until then, replicas refuse writes (migration-marker.ts). No other process may use `from`. Rejects with
+ * a `StoreError`.
+ *
+ * Every token counts as spent afterwards, because a store cannot list the spent ones.
+ *
+ * @param settleMs how long writes may still take effect after a crash of the old proxy
+ * @param report receives progress messages
+ */
+export async function migrate(
+  from: Store,
+  to: SharedStore,
+  settleMs: number,
+  report: (message: string) => void,
+): Promise<Migrated> {
+  // Runs of versions that stored no session metadata inherit this metadata.
+  const { sessions: leftBehind } = await new CommandSession(from, COMMAND, settleMs).begin()
+  const { floor, issueFloor } = await from.maintenance.status()
+  if (issueFloor !== undefined) {
+    const { hasOlderVersion } = await retry(() => to.maintenance.status())
+    if (hasOlderVersion) throw new StoreError(OLDER_VERSION)
+    report('the old store was pruned, so the first two builds of 0.1.0 will refuse the new one too')
+  }
+
+  const key = await from.sealingKey(randomBytes(KEY_BYTES))
+  const marker = await markerFor(from, key)
+  const session = new CommandSession(to, COMMAND, MARKER_SILENCE_MS, marker)
+  const { sessions } = await session.begin()
+  // Copy the key first, because a replica that starts meanwhile creates one if there is none.
+  const isSameKey = key.equals(await retry(() => to.sealingKey(key)))
+
+  if (leftBehind.length > 0) {
+    const waitMs = Math.max(settleMs, ...leftBehind.map(({ about }) => maxSilenceMsOf(about)))
+    report(`the old proxy did not stop cleanly, so its writes get ${formatDuration(waitMs)} to end`)
+    for (let leftMs = waitMs; leftMs > 0; leftMs -= RENEWAL_MS) {
+      await sleep(Math.min(leftMs, RENEWAL_MS))
+      await session.commit({})
+    }
+  }
+
+  const ahead = new Set<string>()
+  let marks = 0
+  for await (const rows of from.maintenance.scan('')) {
+    // A store learns a scope's last grant when something else raises the mark above it.
+    const grants = rows.flatMap(({ scope, lastGrant, raisedBy }) =>
+      lastGrant === undefined || isGrant(raisedBy) ? [] : raiseOf(scope, lastGrant, UNKNOWN_HOLDER),
+    )
+    await raiseAll(session, to, grants)
+    const raises = rows.map(({ scope, mark, raisedBy }) => raiseOf(scope, mark, raisedBy))
+    for (const scope of await raiseAll(session, to, raises)) ahead.add(scope)
+    marks += rows.length
+    if (marks % 10_000 < rows.length) report(`${marks} marks so far`)
+  }
+  // Only now, because the floors would refuse the marks below them.
+  if (floor !== undefined) await carryGeneration(session, to, floor, report)
+  if (issueFloor !== undefined) await carryIssueFloor(session, from, to, issueFloor, report)
+
+  // Evict the interrupted attempts, also those of releases without a marker. They never had writes in flight. Until
+  // now, they have blocked the replicas of earlier releases that started after them.
+  const evicts = sessions.filter((other) =>
+    isMarker(other) ? hasSameSource(other, marker) : addressOf(other.about) === COMMAND,
+  )
+  await session.commit({ evicts })
+  const { leader } = await session.commit({ leads: { over: undefined } })
+  const isTaken = leader !== session.name
+  const { leases, sealed } = await carryLeases(from, to, ahead, async (leasePuts) => {
+    if (isTaken) return
+    const imported = leasePuts.flatMap(({ scope, token }) => {
+      const key = from.importedKey?.(scope, token)
+      return key === undefined ? [] : { scope, token, key }
+    })
+    if (imported.length > 0) await retry(() => to.importKeys(imported))
+    await session.commit({ leasePuts })
+  })
+  await session.end()
+  // The end may have failed, or the migration of another store may be unfinished.
+  const { sessions: remaining } = await retry(() => to.inspect())
+  if (remaining.some(isMarker)) {
+    throw new StoreError(`all marks of this file were copied, but ${UNFINISHED_MIGRATION}`)
+  }
+  return { marks, ahead: ahead.size, leases, isTaken, voided: isSameKey || isTaken ? 0 : sealed }
+}
+
+function raiseOf(scope: string, to: Token, by: string | undefined): Raise {
+  return { scope, to, oldest: undefined, rises: true, spentBy: COMMAND, by }
+}
+
+/** Returns the scopes that have a higher mark. Each commit raises a batch, and deletes the presences of the last. */
+async function raiseAll(
+  session: CommandSession,
+  to: Store,
+  all: readonly Raise[],
+): Promise<string[]> {
+  const ahead: string[] = []
+  let presenceDeletes: string[] = []
+  for (const raises of batches(all, Math.floor(to.maxRaises / 2))) {
+    const { raised } = await session.commit({ presenceDeletes, raises })
+    presenceDeletes = raises.map(({ scope }) => scope)
+    ahead.push(...presenceDeletes.filter((_, i) => raised[i]?.mark !== raises[i]?.to))
+  }
+  if (presenceDeletes.length > 0) await session.commit({ presenceDeletes })
+  return ahead
+}
+
+/** Also raises the target's lower marks, because a running replica admits their owners until they rise. */
+async function carryGeneration(
+  session: CommandSession,
+  to: SharedStore,
+  floor: Token,
+  report: (message: string) => void,
+): Promise<void> {
+  const { generation } = splitToken(floor)
+  await retry(() => to.importGeneration(generation))
+  for await (const rows of to.maintenance.scan('')) {
+    const raises = rows.flatMap(({ scope, mark }) =>
+      mark < floor ? raiseOf(scope, floor, undefined) : [],
+    )
+    await raiseAll(session, to, raises)
+    // Renews the session during a long scan.
+    if (raises.length === 0) await session.commit({})
+  }
+  report(
+    `the old store was resumed, so the new one refuses tokens below generation ${generation} too, in every scope`,
+  )
+}
+
+/** Also raises the target's marks above the floor where the source may have pruned a higher one. */
+async function carryIssueFloor(
+  session: CommandSession,
+  from: Store,
+  to: Store,
+  floor: Token,
+  report: (message: string) => void,
+): Promise<void> {
+  await retry(() => to.maintenance.prune([], floor))
+  const above = nextToken(floor) ?? floor
+  let raised = 0
+  for await (const rows of to.maintenance.scan('')) {
+    const low = rows.filter(({ mark }) => mark <= floor)
+    const sources = await Promise.all(low.map(({ scope }) => from.read(scope)))
+    const pruned = low.filter((_, i) => sources[i] === undefined)
+    await raiseAll(
+      session,
+      to,
+      pruned.map(({ scope }) => raiseOf(scope, above, UNKNOWN_HOLDER)),
+    )
+    // Renews the session during a long scan.
+    if (pruned.length === 0) await session.commit({})
+    raised += pruned.length
+  }
+  if (raised > 0) {
+    report(
+      `marks that rose above the issue floor, because the old store may have pruned their scopes: ${raised}`,
+    )
+  }
+}
+
+/** Counts the leases to copy, and those with a seal of the source's own key, even if the target has them. */
+async function carryLeases(
+  from: Store,
+  to: Store,
+  ahead: ReadonlySet<string>,
+  put: (leases: LeaseRow[]) => Promise<void>,
+): Promise<{ leases: number; sealed: number }> {
+  const there = new Set<string>()
+  for await (const rows of pages((after) => to.leases(after, PAGE))) {
+    for (const { scope } of rows) there.add(scope)
+  }
+  let leases = 0
+  let sealed = 0
+  for await (const rows of pages((after) => from.leases(after, to.maxRaises))) {
+    const current = rows.filter(({ scope }) => !ahead.has(scope))
+    const leasePuts = current.filter(({ scope }) => !there.has(scope))
+    if (leasePuts.length > 0) await put(leasePuts)
+    leases += leasePuts.length
+    sealed += current.filter(
+      (lease) => lease.sealed && !from.importedKey?.(lease.scope, lease.token),
+    ).length
+  }
+  return { leases, sealed }
+}
+
+const PAGE = 1_000
+
+/** Names the sessions, and the spender of the copied tokens. */
+const COMMAND = 'store migrate'
+
+/** A migration commits while it waits. Otherwise running replicas would consider it stalled. */
+const RENEWAL_MS = 1_000

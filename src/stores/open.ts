@@ -1,0 +1,48 @@
+import { preloadSqliteDriver } from '../base/sqlite-driver.ts'
+import type { Config } from '../config/config.ts'
+import { DeferredStore, openOrWait } from './sqlite/deferred.ts'
+import type { Store, SharedStore, StoreEvents } from '../core/store/store.ts'
+import { SqliteStore } from './sqlite/sqlite.ts'
+import { dismissStoreThread } from './sqlite/thread.ts'
+
+export type SharedStoreConfig = Exclude<Config['store'], { type: 'sqlite' }>
+
+export interface OpenedStore {
+  readonly store: Store | SharedStore
+  /** The store is new and has no marks. */
+  readonly created: boolean
+  /** The disk has failed, or another process has the store. It opens when that is over. */
+  readonly isDeferred?: boolean
+}
+
+/** Opens the store that `config` names. Rejects with a `StoreError`, also for a locked store unless it `waitsForLock`. */
+export async function openStore(
+  config: Config['store'],
+  events: StoreEvents,
+  waitsForLock = false,
+): Promise<OpenedStore> {
+  if (config.type !== 'sqlite') {
+    dismissStoreThread()
+    return { store: await openShared(config, events), created: false }
+  }
+  const store = await openOrWait(() => SqliteStore.open(config, events), events, waitsForLock)
+  if (store instanceof DeferredStore) {
+    // The admin socket opens after the store, and needs the driver to replace a stale socket file.
+    await preloadSqliteDriver()
+    return { store, created: false, isDeferred: true }
+  }
+  return { store, created: store.created }
+}
+
+/** Opens a shared store, which connects on demand. Its client library is loaded only here. */
+export async function openShared(
+  config: SharedStoreConfig,
+  events: StoreEvents,
+): Promise<SharedStore> {
+  if (config.type === 'postgres') {
+    const { openPostgres } = await import('./postgres/postgres.ts')
+    return openPostgres(config, events)
+  }
+  const { openEtcd } = await import('./etcd/etcd.ts')
+  return openEtcd(config, events)
+}

@@ -1,0 +1,45 @@
+import pg from 'pg'
+import { StoreError } from '../../core/store/store.ts'
+
+/** The server has no TLS, or the handshake failed. */
+export class TlsError extends StoreError {}
+
+export class NoPasswordError extends StoreError {}
+
+/** The server is a standby, or set to read-only. */
+export class ReadOnlyError extends StoreError {}
+
+/** No endpoint could be used. `errors` has the reason for each. */
+export class ConnectError extends StoreError {
+  readonly errors: readonly unknown[]
+
+  constructor(message: string, errors: readonly unknown[]) {
+    super(message)
+    this.errors = errors
+  }
+}
+
+/** What an operator can do about an error, by its SQLSTATE. */
+const REMEDIES: Readonly<Record<string, string>> = {
+  '28P01': 'Check the password in store.passwordFile or store.secret',
+  '42501': 'Let an administrator run the SQL that `fencing-proxy store schema --role ROLE` prints',
+  '42P01': 'Let an administrator run the SQL that `fencing-proxy store schema` prints',
+  '54000': 'A scope must be shorter than about 2,600 bytes',
+  FP001: "Run: ALTER ROLE … SET default_transaction_isolation = 'read committed'",
+  FP002:
+    'It could lose marks when the power fails. Set fsync = on, or store.assumeDurable if the service is durable by other means',
+}
+
+/** Says what went wrong, and what to do about it. */
+export function explain(error: unknown): string {
+  if (!(error instanceof Error)) return String(error)
+  // Node.js tries all addresses of a name. If all fail, the AggregateError has no message of its own.
+  if (error instanceof AggregateError) return error.errors.map(explain).join(', ')
+  const remedy = error instanceof pg.DatabaseError ? REMEDIES[error.code ?? ''] : undefined
+  return remedy === undefined ? error.message : `${error.message}. ${remedy}`
+}
+
+export function toStoreError(error: unknown): StoreError {
+  if (error instanceof StoreError) return error
+  return new StoreError(`PostgreSQL: ${explain(error)}`, { cause: error })
+}

@@ -1,0 +1,341 @@
+import { randomUUID } from 'node:crypto'
+import pg from 'pg'
+import type { Token } from '../../base/token.ts'
+import {
+  StoreError,
+  type Commit,
+  type Committed,
+  type ImportedKey,
+  type Inspection,
+  type LeaseRow,
+  type MarkRow,
+  type Notice,
+  type Refused,
+  type Session,
+  type SharedStore,
+  type StoreEvents,
+} from '../../core/store/store.ts'
+import { cachedCount } from '../cached-count.ts'
+import { Channels } from './channels.ts'
+import { readRefusal, readResponse, writeCommit, type CommitResponse } from './commit-json.ts'
+import { Connection } from './connection.ts'
+import { flagImpliedMarks } from './implied.ts'
+import { PostgresMaintenance } from './maintenance.ts'
+import { MERGED } from '../legacy/postgres/merge.ts'
+import { PostgresRecovery } from './recovery.ts'
+import { SCHEMA_REVISION } from './schema.ts'
+import { ImportedSeals } from '../legacy/postgres/imported-seals.ts'
+import type { PostgresSettings } from './settings.ts'
+import { decode, encode, ms } from './text.ts'
+import { UpgradeGate } from '../legacy/postgres/gate.ts'
+
+/** Well below the session TTL. */
+const COMMIT_MS = 1_000
+const READ_MS = 5_000
+/** How often the LISTEN connection is checked, because it can fail silently. */
+const HEARTBEAT_MS = 2_000
+/** How many test notifications are sent before a warning that none arrive. */
+const NOTIFICATION_TRIES = 3
+
+const OLD_REVISION =
+  'the PostgreSQL schema is from an earlier release, and could not be updated. It works, but lacks later features and checks. Let its owner run the SQL that `fencing-proxy store schema` prints'
+
+/** Returns at once. The store connects on demand, and creates the tables if they are missing. */
+export function openPostgres(settings: PostgresSettings, events: StoreEvents): SharedStore {
+  return new PostgresStore(settings, events)
+}
+
+/**
+ * A store in a PostgreSQL database. A commit is one call of a stored function (commit-function.ts), so it takes one
+ * round trip and works through connection poolers.
+ */
+class PostgresStore implements SharedStore {
+  readonly maxRaises = 100
+  readonly count = cachedCount(() => this.#count())
+  readonly maintenance: PostgresMaintenance
+  readonly #events: StoreEvents
+  /** The quoted schema name. */
+  readonly #schema: string
+  readonly #channels: Channels
+  readonly #assumeDurable: boolean
+  readonly #gate: UpgradeGate
+  readonly #commits: Connection
+  /** For reads and notifications. */
+  readonly #reader: Connection
+  readonly #recovery: PostgresRecovery
+  readonly #imported: ImportedSeals
+  readonly #listeners: ((notice?: Notice) => void)[] = []
+  readonly #warned = new Set<string>()
+  #heartbeat: NodeJS.Timeout | undefined
+  /** The payload of the test notification. */
+  readonly #probePayload = `test ${randomUUID()}`
+  /** The last subscription that the reader's connection has confirmed. */
+  #subscribed: string | undefined
+  #tries = 0
+  #receivesNotifications = false
+
+  constructor(settings: PostgresSettings, events: StoreEvents) {
+    this.#events = events
+    this.#schema = pg.escapeIdentifier(settings.schema)
+    this.#channels = new Channels(settings.schema)
+    this.#assumeDurable = settings.assumeDurable ?? false
+    this.#gate = new UpgradeGate(settings, (message, isNote) => this.#warn(message, isNote))
+    this.#commits = new Connection(settings, this.#gate, (client) => this.#checkStandbys(client))
+    this.#reader = new Connection(settings, this.#gate, (client) => this.#subscribe(client))
+    this.maintenance = new PostgresMaintenance(this.#reader, settings.schema)
+    this.#recovery = new PostgresRecovery(this.#commits, settings.schema)
+    this.#imported = new ImportedSeals(this.#reader, settings.schema)
+  }
+
+  connect(): Promise<void> {
+    return this.#commits.open()
+  }
+
+  async commit(commit: Commit): Promise<Committed | Refused> {
+    const call = `SELECT ${this.#schema}.commit($1) AS answer`
+    const [row] = await this.#commits.query<{ answer: CommitResponse }>(
+      call,
+      [writeCommit(commit, this.#assumeDurable)],
+      COMMIT_MS,
+    )
+    if (row === undefined) throw new StoreError('PostgreSQL: the commit returned no result')
+    const response = row.answer
+    const session = encode(commit.session)
+    if (response.refused !== undefined) {
+      this.#channels.ended(session)
+      return readRefusal(response)
+    }
+    const { revision = 0 } = response
+    if (revision < SCHEMA_REVISION) this.#warn(OLD_REVISION)
+    if (this.#channels.committed(session, revision) && this.#listeners.length > 0) {
+      // If this fails, the heartbeat repeats it.
+      this.#resubscribe().catch(() => undefined)
+    }
+    return flagImpliedMarks(this.#commits, this.#schema, commit, readResponse(commit, response))
+  }
+
+  listen(notify: (notice?: Notice) => void): void {
+    this.#listeners.push(notify)
+    if (this.#heartbeat !== undefined) return
+    // Errors are ignored here, because commits report them. The next heartbeat reconnects.
+    let pending: Promise<unknown> | undefined
+    const beat = () => {
+      const done = () => (pending = undefined)
+      pending ??= this.#probeNotifications().then(done, done)
+    }
+    this.#heartbeat = setInterval(beat, HEARTBEAT_MS).unref()
+    beat()
+  }
+
+  async read(scope: string): Promise<MarkRow | undefined> {
+    const rows = await this.#marks('scope = $1', [encode(scope)], 1)
+    return rows[0]
+  }
+
+  list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
+    const pattern = `${encode(prefix).replace(/[\\%_]/g, '\\$&')}%`
+    if (after === undefined) return this.#marks('scope LIKE $1', [pattern], limit)
+    return this.#marks('scope LIKE $1 AND scope > $2', [pattern, encode(after)], limit)
+  }
+
+  async leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
+    const leases: LeaseRow[] = []
+    for (let last = after; leases.length < limit;) {
+      const rows = await (last === undefined
+        ? this.#leases('true', [], limit)
+        : this.#leases('scope > $1', [encode(last)], limit))
+      for (const { lease, isCurrent } of rows) if (isCurrent) leases.push(lease)
+      if (rows.length < limit) break
+      last = rows.at(-1)?.lease.scope
+    }
+    return leases.slice(0, limit)
+  }
+
+  async lease(scope: string): Promise<LeaseRow | undefined> {
+    const [row] = await this.#leases('scope = $1', [encode(scope)], 1)
+    return row?.isCurrent === true ? row.lease : undefined
+  }
+
+  async leased(scopes: readonly string[]): Promise<string[]> {
+    const rows = await this.#read<{ scope: string }>(
+      `SELECT scope FROM unnest($1::text[]) AS asked (scope)
+       WHERE (SELECT true FROM ${this.#schema}.leases l WHERE l.scope = asked.scope)`,
+      [scopes.map(encode)],
+    )
+    return rows.map(({ scope }) => decode(scope))
+  }
+
+  async sealingKey(fresh: Buffer): Promise<Buffer> {
+    const call = `SELECT ${this.#schema}.sealing_key($1) AS key`
+    const [row] = await this.#reader.query<{ key: Buffer }>(call, [fresh], COMMIT_MS)
+    if (row === undefined) throw new StoreError('PostgreSQL: there is no sealing key')
+    await this.#imported.reload(COMMIT_MS)
+    return row.key
+  }
+
+  importKeys(keys: readonly ImportedKey[]): Promise<void> {
+    return this.#imported.add(keys.map((key) => ({ ...key, scope: encode(key.scope) })))
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    return this.#imported.keyOf(encode(scope), token)
+  }
+
+  async #count(): Promise<number> {
+    // Counting millions would take seconds.
+    const [row] = await this.#read<{ count: string }>(
+      `SELECT greatest(count(*), CASE WHEN count(*) = 100000 THEN
+         (SELECT reltuples FROM pg_class WHERE oid = $1::regclass) END)::bigint::text AS count
+       FROM (SELECT FROM ${this.#schema}.marks LIMIT 100000) AS first`,
+      [`${this.#schema}.marks`],
+    )
+    return Number(row?.count)
+  }
+
+  halt(why: string): Promise<void> {
+    return this.#recovery.halt(why)
+  }
+
+  inspect(): Promise<Inspection> {
+    return this.#recovery.inspect()
+  }
+
+  resume(generation: bigint, silent: readonly Session[]): Promise<boolean> {
+    return this.#recovery.resume(generation, silent)
+  }
+
+  importGeneration(generation: bigint): Promise<void> {
+    return this.#recovery.importGeneration(generation)
+  }
+
+  close(): Promise<void> {
+    clearInterval(this.#heartbeat)
+    this.#gate.stop()
+    this.#commits.close()
+    this.#reader.close()
+    return Promise.resolve()
+  }
+
+  #read<Row extends pg.QueryResultRow>(text: string, values: unknown[]): Promise<Row[]> {
+    return this.#reader.query<Row>(text, values, READ_MS)
+  }
+
+  async #marks(condition: string, values: unknown[], limit: number): Promise<MarkRow[]> {
+    const rows = await this.#read<{ scope: string; mark: string; at: string; by: string | null }>(
+      `SELECT scope, greatest(mark, floor)::text AS mark, ${ms('raised_at')} AS at,
+         CASE WHEN mark < floor THEN NULL ELSE raised_by END AS by
+       FROM (SELECT *, (SELECT floor FROM ${this.#schema}.fence) FROM ${this.#schema}.marks
+         WHERE ${condition} ORDER BY scope LIMIT ${limit}) AS page ORDER BY scope`,
+      values,
+    )
+    return rows.map(({ scope, mark, at, by }) => ({
+      scope: decode(scope),
+      mark: BigInt(mark) as Token,
+      raisedAt: Number(at),
+      raisedBy: by === null ? undefined : decode(by),
+    }))
+  }
+
+  /** Looks up the mark of each lease by its key. A join may scan all marks, for every page. */
+  async #leases(
+    condition: string,
+    values: unknown[],
+    limit: number,
+  ): Promise<{ lease: LeaseRow; isCurrent: boolean }[]> {
+    const s = this.#schema
+    const rows = await this.#read<
+      Record<'scope' | 'token' | 'id' | 'holder' | 'ttl' | 'granted' | 'renewed', string> & {
+        sealed: boolean
+        current: boolean | null
+      }
+    >(
+      `SELECT scope, token::text, id, holder, ttl_ms::text AS ttl, ${ms('granted_at')} AS granted, ${ms('renewed_at')} AS renewed, sealed,
+         token = (SELECT greatest(mark, (SELECT floor FROM ${s}.fence)) FROM ${s}.marks m WHERE m.scope = l.scope) AS current
+       FROM (SELECT * FROM ${s}.leases WHERE ${condition} ORDER BY scope LIMIT ${limit}) AS l ORDER BY scope`,
+      values,
+    )
+    return rows.map(({ scope, token, id, holder, ttl, granted, renewed, sealed, current }) => ({
+      isCurrent: current === true,
+      lease: {
+        scope: decode(scope),
+        token: BigInt(token) as Token,
+        id: decode(id),
+        holder: decode(holder),
+        ttlMs: Number(ttl),
+        grantedAt: Number(granted),
+        renewedAt: Number(renewed),
+        sealed,
+      },
+    }))
+  }
+
+  /** An asynchronous standby may lack marks when it becomes the primary. */
+  async #checkStandbys(client: pg.Client): Promise<void> {
+    const { rows } = await client.query(
+      `SELECT FROM pg_stat_replication r
+       WHERE current_setting('synchronous_standby_names') = '' AND coalesce(state, 'streaming') = 'streaming'
+         AND NOT EXISTS (SELECT FROM pg_replication_slots s WHERE s.active_pid = r.pid AND slot_type = 'logical')`,
+    )
+    if (rows.length === 0) return
+    this.#warn(
+      'PostgreSQL has a standby that is not synchronous. If that becomes the primary, marks can be missing, and older tokens pass. Set synchronous_standby_names',
+    )
+  }
+
+  async #subscribe(client: pg.Client): Promise<void> {
+    client.on('notification', (notification) => {
+      const { payload } = notification
+      // If this fails, the heartbeat repeats it.
+      if (payload === MERGED) this.#imported.refresh(COMMIT_MS).catch(() => undefined)
+      if (payload === this.#probePayload) this.#receivesNotifications = true
+      else if (!this.#channels.isEcho(notification)) this.#notify(this.#channels.read(notification))
+    })
+    const { subscription } = this.#channels
+    await client.query(subscription)
+    this.#onSubscribed(subscription)
+  }
+
+  async #resubscribe(): Promise<void> {
+    await this.#reader.open()
+    const { subscription } = this.#channels
+    if (subscription === this.#subscribed) return
+    await this.#reader.query(subscription, [], COMMIT_MS)
+    this.#onSubscribed(subscription)
+  }
+
+  #onSubscribed(subscription: string): void {
+    this.#subscribed = subscription
+    // Notifications may have been missed until now.
+    this.#notify()
+  }
+
+  /** A pooler in transaction mode accepts LISTEN, but delivers no notifications. */
+  async #probeNotifications(): Promise<void> {
+    // Also proves that the connection is alive.
+    await this.#imported.refresh(COMMIT_MS)
+    await this.#resubscribe()
+    if (this.#receivesNotifications || this.#tries > NOTIFICATION_TRIES) return
+    if (this.#tries++ === NOTIFICATION_TRIES) {
+      this.#warn(
+        'PostgreSQL accepts LISTEN, but notifications do not arrive, as through PgBouncer in transaction mode. Where replicas take over from each other, writes wait up to a second longer. Connect directly, or in session mode',
+      )
+      return
+    }
+    // Use the other connection, because a pooler may still deliver a client's own notifications.
+    await this.#commits.query(
+      'SELECT pg_notify($1, $2)',
+      [this.#channels.names[0], this.#probePayload],
+      COMMIT_MS,
+    )
+  }
+
+  #notify(notice?: Notice): void {
+    for (const notify of this.#listeners) notify(notice)
+  }
+
+  #warn(message: string, isNote = true): void {
+    if (this.#warned.has(message)) return
+    this.#warned.add(message)
+    this.#events.warned(message, isNote)
+  }
+}

@@ -1,0 +1,151 @@
+/** Deletes the marks of finished scopes, while proxies use the store. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { formatToken, highest, joinToken, MAX_PART, splitToken, type Token } from '../base/token.ts'
+import {
+  OLDER_VERSION,
+  PRUNE_BATCH,
+  type Maintenance,
+  type StoredMark,
+} from '../core/store/maintenance.ts'
+import { isByHand } from '../core/store/metadata.ts'
+import { batches } from '../core/store/pages.ts'
+import { FloorChoice, type Histories } from './prune-floor.ts'
+import { StoreError } from '../core/store/store.ts'
+
+export interface PruneRequest {
+  readonly prefix: string
+  /** How long ago the mark must have last risen. The wall clock only selects marks: pruning any is safe. */
+  readonly unusedForMs: number
+  readonly dryRun: boolean
+  /** For tokens from outside. Without it, only marks that leases issued are deleted. */
+  readonly external?: ExternalTokens | undefined
+}
+
+export interface ExternalTokens {
+  /** The operator says that no present or future owner of any scope has a lower token. */
+  readonly below: Token
+  readonly histories: Histories
+}
+
+/** The totals so far. All values are JSON. A dry run reports what a real one would. */
+export interface PruneProgress {
+  /** With `below`, it first counts all marks of the store, and begins again when `limitedBy` appears. */
+  readonly scanned: number
+  readonly pruned: number
+  readonly kept: {
+    /** Not known to be issued by a lease, or close to the highest token. With `below`: above the floor. */
+    readonly external: number
+    readonly recent: number
+    /** With a lease or a presence. */
+    readonly inUse: number
+  }
+  /** Null until a store's first mark is pruned, or a SQLite store is resumed. */
+  readonly issueFloor: string | null
+  /** With `below`, after the first pass: the lowest token in use. Null if none is lower than `below`. */
+  readonly limitedBy?: { readonly scope: string; readonly token: string } | null
+  /** With `below`, after the first pass: which histories may lack a token that is in use. */
+  readonly warnings?: readonly string[]
+}
+
+const SPARE_TOKENS = 1_000_000_000n
+
+export const FIRST_PRUNE =
+  'this store was never pruned. The first prune changes its format. Releases from 0.2.0 on can open it, but the first two builds of 0.1.0 cannot'
+
+export const NEEDS_BELOW =
+  'leases are off, so the tokens are external. The proxy cannot make their source continue above a deleted mark, so pass --below TOKEN to a running proxy, with the lowest token that any owner can still send. "fencing-proxy prune --help" says how to find it'
+
+/**
+ * Yields before the first change, after each transaction, and at the end. The caller may stop at any of these.
+ * Rejects with a `StoreError`.
+ *
+ * @param maxToken the setting `token.max`
+ */
+export async function* prune(
+  store: Maintenance,
+  { prefix, unusedForMs, dryRun, external }: PruneRequest,
+  maxToken: Token = joinToken(MAX_PART, MAX_PART),
+): AsyncGenerator<PruneProgress> {
+  const status = await store.status()
+  if (status.hasOlderVersion) throw new StoreError(OLDER_VERSION)
+  const since = Date.now() - unusedForMs
+  const maxFloor = maxFloorBelow(maxToken)
+  const kept = { external: 0, recent: 0, inUse: 0 }
+  let pruned = 0
+  let floor: Token | undefined = status.issueFloor ?? status.replacedIssueFloor
+  let choice: FloorChoice | undefined
+  const progress = (): PruneProgress => ({
+    scanned: pruned + kept.external + kept.recent + kept.inUse,
+    pruned,
+    kept: { ...kept },
+    issueFloor: floor === undefined ? null : formatToken(floor),
+    ...choice?.describe(),
+  })
+  yield progress()
+
+  const pause = pacer()
+  if (external !== undefined) {
+    const { histories, below } = external
+    const choosing = new FloorChoice(histories, { prefix, below, since, maxFloor })
+    for await (const scanned of choosing.firstPass(store, status)) {
+      yield { ...progress(), scanned }
+      await pause()
+    }
+    choice = choosing
+    yield progress()
+  }
+
+  const reasonToKeep = (row: StoredMark): keyof typeof kept | undefined => {
+    if (choice === undefined && (!isIssued(row) || row.mark > maxFloor)) return 'external'
+    if (row.raisedAt > since) return 'recent'
+    return choice !== undefined && row.mark > (choice.floor ?? -1n) ? 'external' : undefined
+  }
+  for await (const page of store.scan(prefix)) {
+    await choice?.update()
+    const old: StoredMark[] = []
+    for (const row of page) {
+      const reason = reasonToKeep(row)
+      if (reason === undefined) old.push(row)
+      else kept[reason]++
+    }
+    for (const batch of batches(old, PRUNE_BATCH)) {
+      const unused = await store.unused(batch)
+      let deleted = unused.length
+      // A chosen floor covers all batches. So only the first locks the row or key on which all commits depend.
+      if (deleted > 0) floor = highest(floor, choice?.floor, ...unused.map(({ mark }) => mark))
+      if (!dryRun && deleted > 0 && floor !== undefined) deleted = await store.prune(unused, floor)
+      pruned += deleted
+      kept.inUse += batch.length - deleted
+      yield progress()
+      await pause()
+    }
+    if (old.length > 0) continue
+    yield progress()
+    await pause()
+  }
+}
+
+/** Only a wrong token brings a mark near the maximum. As the floor, it would leave new scopes without tokens. */
+function maxFloorBelow(maxToken: Token): Token {
+  // Only the number counts. Otherwise a maximum such as 1.1000000 would keep every mark of its generation.
+  const { number } = splitToken(maxToken)
+  const isSmall = number > 0n && number <= 2n * SPARE_TOKENS
+  return (maxToken - (isSmall ? number - number / 2n : SPARE_TOKENS)) as Token
+}
+
+function isIssued({ mark, lastGrant, raisedBy }: StoredMark): boolean {
+  if (lastGrant === undefined) return false
+  // `fencing-proxy release` ends a lease by raising the mark by one.
+  return mark === lastGrant || (mark === lastGrant + 1n && isByHand(raisedBy))
+}
+
+const MAX_PAUSE_MS = 500
+
+/** Each pause lasts as long as the work before it, which leaves a busy store to the writes half of the time. */
+function pacer(): () => Promise<void> {
+  let since = performance.now()
+  return async () => {
+    await sleep(Math.min(performance.now() - since, MAX_PAUSE_MS))
+    since = performance.now()
+  }
+}

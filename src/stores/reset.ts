@@ -1,0 +1,126 @@
+/** Lowers a mark that a wrong token has raised. Running proxies cache marks, so none may use the store. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { formatDuration } from '../base/duration.ts'
+import { formatToken, highest, type Token } from '../base/token.ts'
+import { CommandSession } from './command-session.ts'
+import { impliedMark, mayBePruned, type StoredMark } from '../core/store/maintenance.ts'
+import { isMarker, maxSilenceMsOf, raisedByHand } from '../core/store/metadata.ts'
+import { UNFINISHED_MIGRATION } from '../core/store/migration-marker.ts'
+import { activeSince } from '../core/store/sessions.ts'
+import { StoreError, type Session, type Store } from '../core/store/store.ts'
+
+export interface ResetRequest {
+  readonly scope: string
+  readonly to: Token
+  /** The operator's system user. */
+  readonly by: string
+  /** The highest grant in the history. Earlier releases kept no other record once the mark had risen above it. */
+  readonly lastGrant: Token | undefined
+  readonly areLeasesOn: boolean
+  /** How long the writes of a run without session metadata may still take effect. */
+  readonly settleMs: number
+}
+
+const POLL_MS = 250
+
+const RUNNING =
+  'a proxy is running on this store. Proxies rely on marks only rising, so stop all of them first. Nothing was changed'
+
+/**
+ * Returns the previous mark. Rejects with a `StoreError`.
+ *
+ * @param report receives progress messages
+ */
+export async function reset(
+  store: Store,
+  request: ResetRequest,
+  report: (message: string) => void,
+): Promise<Token> {
+  const { scope, to, by, settleMs } = request
+  const { mark, lastGrant } = await checkReset(store, request)
+  if (mark === to) return mark
+  const session = new CommandSession(store, 'reset', settleMs)
+  const { sessions } = await session.begin()
+  try {
+    if (sessions.some(isMarker)) throw new StoreError(UNFINISHED_MIGRATION)
+    await waitOut(session, sessions, report)
+    const lowering = { session: session.name, scope, mark, to, lastGrant }
+    const isDone = await store.maintenance.lower({ ...lowering, by: raisedByHand(by) })
+    if (!isDone) throw new StoreError(RUNNING)
+    return mark
+  } finally {
+    await session.end()
+  }
+}
+
+/** Returns the scope's mark if it may be lowered as requested. */
+async function checkReset(store: Store, request: ResetRequest): Promise<StoredMark> {
+  const { scope, to } = request
+  const refusal = (why: string) => new StoreError(`${why}. Nothing was changed`)
+  const floors = await store.maintenance.status()
+  const stored = await findMark(store, scope)
+  if (stored === undefined) {
+    const pruned = floors.issueFloor === undefined ? '' : `. ${describeFloor(floors.issueFloor)}`
+    throw refusal(
+      `${scope} has no mark. Name it exactly as "fencing-proxy scopes" lists it${pruned}`,
+    )
+  }
+  const mark = formatToken(stored.mark)
+  const lastGrant = highest(stored.lastGrant, request.lastGrant)
+  if (floors.floor !== undefined && to < floors.floor) {
+    throw refusal(`since "store resume", no mark can be below ${formatToken(floors.floor)}`)
+  }
+  if (to > stored.mark) {
+    throw refusal(`the mark of ${scope} is only ${mark}. To raise it, use "fencing-proxy raise"`)
+  }
+  if (lastGrant !== undefined && to < lastGrant) {
+    throw refusal(
+      `a lease on ${scope} was granted for the token ${formatToken(lastGrant)}. The mark cannot go below it, or that token would be issued twice`,
+    )
+  }
+  // A known grant proves nothing here: a restore or a migration may have brought it back from before the prune.
+  if (mayBePruned(to, floors)) {
+    const lowest = formatToken(impliedMark(to, floors) ?? to)
+    throw refusal(
+      `${scope} may have had a mark that was pruned, so its mark cannot go below ${lowest}. If fresh tokens are lower, begin a new generation`,
+    )
+  }
+  if (stored.raisedBy === undefined && request.areLeasesOn) {
+    throw refusal(
+      `leases are on, and the release that stored the mark ${mark} did not record whether a lease was granted for it`,
+    )
+  }
+  return { ...stored, lastGrant }
+}
+
+function describeFloor(issueFloor: Token): string {
+  return `Since a prune, scopes without a mark refuse tokens up to ${formatToken(issueFloor)}, and no reset lowers that floor`
+}
+
+async function findMark(store: Store, scope: string): Promise<StoredMark | undefined> {
+  // A scope sorts before all others that begin with it.
+  for await (const [first] of store.maintenance.scan(scope)) {
+    return first?.scope === scope ? first : undefined
+  }
+  return undefined
+}
+
+/** Evicts the other sessions once they have been silent for the time that they declared, as a replica would. */
+async function waitOut(
+  session: CommandSession,
+  others: readonly Session[],
+  report: (message: string) => void,
+): Promise<void> {
+  if (others.length === 0) return
+  const waitMs = Math.max(...others.map(({ about }) => maxSilenceMsOf(about)))
+  report(
+    `a proxy has not ended its session; waits ${formatDuration(waitMs)}, until its last writes have settled`,
+  )
+  const deadline = performance.now() + waitMs
+  while (performance.now() < deadline) {
+    await sleep(POLL_MS)
+    const { sessions } = await session.commit({})
+    if (activeSince(others, sessions).length > 0) throw new StoreError(RUNNING)
+  }
+  await session.commit({ evicts: others })
+}

@@ -1,0 +1,73 @@
+/** Lets replicas use a shared store again after it has lost marks. `sqlite/resume.ts` does the same for a file. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { formatDuration } from '../base/duration.ts'
+import { addressOf, isMarker, maxSilenceMsOf, sessionTtlMsOf } from '../core/store/metadata.ts'
+import { activeSince } from '../core/store/sessions.ts'
+import { StoreError, type Session, type SharedStore } from '../core/store/store.ts'
+
+export interface ResumeRequest {
+  readonly generation: bigint
+  /** How long the writes of a replica may still take effect after its last commit. */
+  readonly silenceMs: number
+}
+
+const POLL_MS = 250
+/** The session of a command declares no TTL. It commits at least once a second. */
+const COMMAND_TTL_MS = 5_000
+
+/**
+ * Refuses while a replica commits. Otherwise halts the store first, so that it stays halted if this is
+ * interrupted. Rejects with a `StoreError`.
+ *
+ * @param report receives progress messages
+ */
+export async function resume(
+  store: SharedStore,
+  { generation, silenceMs }: ResumeRequest,
+  report: (message: string) => void,
+): Promise<void> {
+  const found = await store.inspect()
+  if (!found.isHalted) {
+    await refuseIfInUse(store, found.sessions, report)
+    await store.halt('"store resume" has not finished')
+  }
+  const { sessions } = await store.inspect()
+  // No replica can commit now. But the upstream may still apply their writes, and the store may have lost its
+  // record of them. A migration has no writes.
+  const writers = sessions.filter((session) => !isMarker(session))
+  const waitMs = Math.max(silenceMs, ...writers.map(({ about }) => maxSilenceMsOf(about)))
+  report(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
+  await sleep(waitMs)
+  if (!(await store.resume(generation, sessions))) {
+    throw new StoreError(
+      'the store was resumed or replaced meanwhile, and is in use again. Check its generation. To resume once more, stop all replicas first',
+    )
+  }
+  if (sessions.some(isMarker)) {
+    report('gave up an unfinished migration. The generation replaces the marks that it lacked')
+  }
+}
+
+/** Watches the sessions for their TTL, in which a replica that reaches the store commits several times. */
+async function refuseIfInUse(
+  store: SharedStore,
+  sessions: readonly Session[],
+  report: (message: string) => void,
+): Promise<void> {
+  const ttlMs = Math.max(0, ...sessions.map(({ about }) => sessionTtlMsOf(about) ?? COMMAND_TTL_MS))
+  if (ttlMs > 0) report(`checks for ${formatDuration(ttlMs)} that no replica is running`)
+  const deadline = performance.now() + ttlMs
+  while (performance.now() < deadline) {
+    await sleep(POLL_MS)
+    const now = await store.inspect()
+    // A replica has just noticed the loss.
+    if (now.isHalted) return
+    const names = activeSince(sessions, now.sessions).map(
+      ({ session, about }) => addressOf(about) ?? `the session ${session}`,
+    )
+    if (names.length === 0) continue
+    throw new StoreError(
+      `the store is in use by ${names.join(', ')}. A running replica would go on admitting old tokens, so stop all of them first. Nothing was changed`,
+    )
+  }
+}

@@ -1,0 +1,178 @@
+import { monotonicClock, within } from '../../base/clock.ts'
+import type { Token } from '../../base/token.ts'
+import type { Maintenance } from '../../core/store/maintenance.ts'
+import {
+  DiskError,
+  LockedError,
+  StoreError,
+  type Commit,
+  type Committed,
+  type EmbeddedStore,
+  type LeaseRow,
+  type MarkRow,
+  type Refused,
+  type StoreEvents,
+} from '../../core/store/store.ts'
+
+/**
+ * How long to wait for the store before the proxy starts without it. A store of a million scopes opens in less
+ * than a second.
+ */
+const OPENS_WITHIN_MS = 10_000
+
+/** The retry interval while the disk fails or the store is locked. */
+const TRY_AGAIN_MS = 1_000
+
+const SILENT = 'the disk of the store does not respond; check the disk and the kernel log'
+
+/** The warning for a newly created store. */
+export const IS_NEW =
+  'a new store was created, without marks. If there was a store before, its marks are lost'
+
+interface Opened extends EmbeddedStore {
+  readonly created: boolean
+}
+
+/**
+ * Opens a store. If its disk fails or hangs, returns a `DeferredStore` that keeps trying. Reads need no store,
+ * so the proxy can serve them meanwhile. Every store call fails with the cause, so no write is admitted.
+ *
+ * With `waitsForLock`, the same holds while another process has the store. Any other error is fatal: this function
+ * rejects with it, or reports it through `events.died` if it has already returned.
+ */
+export async function openOrWait<E extends Opened>(
+  open: () => Promise<E>,
+  events: StoreEvents,
+  waitsForLock = false,
+): Promise<E | DeferredStore> {
+  const mayPass = (error: unknown): error is StoreError =>
+    error instanceof DiskError || (waitsForLock && error instanceof LockedError)
+  let store: E | undefined
+  let problem = new StoreError(SILENT)
+  const opening = open()
+  const opened = opening.then(
+    (it) => void (store = it),
+    (error: unknown) => {
+      if (!mayPass(error)) throw error
+      problem = error
+    },
+  )
+  await within(monotonicClock, OPENS_WITHIN_MS, opened)
+  return store ?? new DeferredStore(opening, open, problem, events, mayPass)
+}
+
+export class DeferredStore implements EmbeddedStore {
+  readonly maxRaises = 1000
+  readonly #open: () => Promise<Opened>
+  readonly #events: StoreEvents
+  /** Whether an attempt that failed with this error is repeated. */
+  readonly #mayPass: (error: StoreError) => boolean
+  #store: EmbeddedStore | undefined
+  /** Why the store is not open yet. */
+  #problem: StoreError
+  #notify: () => void = () => undefined
+  #isClosed = false
+
+  constructor(
+    opening: Promise<Opened>,
+    open: () => Promise<Opened>,
+    problem: StoreError,
+    events: StoreEvents,
+    mayPass: (error: StoreError) => boolean,
+  ) {
+    this.#mayPass = mayPass
+    this.#open = open
+    this.#problem = problem
+    this.#events = events
+    void this.#follow(opening)
+  }
+
+  async #follow(opening: Promise<Opened>): Promise<void> {
+    try {
+      const store = await opening
+      if (this.#isClosed) {
+        await store.close()
+        return
+      }
+      if (store.created) this.#events.warned(IS_NEW, true)
+      store.listen(() => this.#notify())
+      this.#store = store
+      this.#notify()
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error
+      if (this.#isClosed) return
+      this.#problem = error
+      if (!this.#mayPass(error)) this.#events.died(error)
+      else
+        monotonicClock.after(TRY_AGAIN_MS, () => this.#isClosed || void this.#follow(this.#open()))
+    }
+  }
+
+  get isLocked(): boolean {
+    return this.#store === undefined && this.#problem instanceof LockedError
+  }
+
+  /** Throws the cause while the store is not open. */
+  get maintenance(): Maintenance {
+    if (this.#store === undefined) throw this.#problem
+    return this.#store.maintenance
+  }
+
+  listen(notify: () => void): void {
+    this.#notify = notify
+  }
+
+  commit(commit: Commit): Promise<Committed | Refused> {
+    return this.#call((store) => store.commit(commit))
+  }
+
+  read(scope: string): Promise<MarkRow | undefined> {
+    return this.#call((store) => store.read(scope))
+  }
+
+  list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
+    return this.#call((store) => store.list(prefix, after, limit))
+  }
+
+  leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
+    return this.#call((store) => store.leases(after, limit))
+  }
+
+  lease(scope: string): Promise<LeaseRow | undefined> {
+    return this.#call((store) => store.lease(scope))
+  }
+
+  leased(scopes: readonly string[]): Promise<string[]> {
+    return this.#call((store) => store.leased(scopes))
+  }
+
+  sealingKey(fresh: Buffer): Promise<Buffer> {
+    return this.#call((store) => store.sealingKey(fresh))
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    return this.#store?.importedKey?.(scope, token)
+  }
+
+  count(): Promise<number> {
+    return this.#call((store) => store.count())
+  }
+
+  backup(path: string): Promise<void> {
+    return this.#call((store) => store.backup(path))
+  }
+
+  async findFileChange(): Promise<string | undefined> {
+    return this.#store?.findFileChange?.()
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    // Do not wait for a pending open, which may hang for ever.
+    await this.#store?.close()
+  }
+
+  #call<T>(call: (store: EmbeddedStore) => Promise<T>): Promise<T> {
+    return this.#store === undefined ? Promise.reject(this.#problem) : call(this.#store)
+  }
+}

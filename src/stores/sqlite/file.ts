@@ -1,0 +1,440 @@
+import { randomUUID } from 'node:crypto'
+import {
+  accessSync,
+  chmodSync,
+  chownSync,
+  closeSync,
+  constants,
+  existsSync,
+  fstatSync,
+  fsyncSync,
+  linkSync,
+  openSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  statfsSync,
+  writeSync,
+} from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import Database from 'better-sqlite3'
+import { codeOf, messageOf } from '../../base/errors.ts'
+import { makeFolderSync } from '../../base/folder.ts'
+import { retain } from '../../base/sqlite-objects.ts'
+import { DiskError, LockedError, StoreError } from '../../core/store/store.ts'
+import { checkpoint, closeComplete, hasMarker, MARKER_SUFFIX } from './complete.ts'
+import { readIssueFloor } from './maintenance.ts'
+import {
+  APPLICATION_ID,
+  BEGIN_RUN,
+  isKnownVersion,
+  migrate,
+  NEW_STORE,
+  PRUNED_VERSION,
+} from './schema.ts'
+import { COMPLETE, inspectWal, walOf } from './wal.ts'
+
+/**
+ * Creates, verifies and opens the store file, and detects the loss of its `-wal` as `complete.ts` describes.
+ * Everything here blocks, and runs in the store's thread.
+ *
+ * While the store is open, no descriptor for the file may be closed. That would release all of the process's
+ * locks on it (fcntl(2), "Record locking").
+ */
+
+/** Only its owner may read the store, because it holds the sealing key. */
+export const MODE = 0o600
+
+// No remedy may lead to a new store: it has no marks, so stale writes would pass.
+const RESTORE = 'restore a backup (fencing-proxy restore FILE)'
+const THEN_RESUME = 'and then lock old owners out (fencing-proxy store resume --generation N)'
+const CHECK_PATH = 'check the path (--data, store.path), and that its volume is mounted'
+
+/** Why a store file cannot be opened, other than a disk error. */
+export type FileProblem =
+  | 'missing'
+  | 'damaged'
+  /** Its `-wal` is missing or damaged, and with it its latest marks. */
+  | 'incomplete'
+  /** Its `-wal` is from another time, or from another store. */
+  | 'mismatched'
+  /** It belongs to another program. */
+  | 'foreign'
+  /** This program does not know its schema. */
+  | 'unknown'
+
+export class StoreFileError extends StoreError {
+  readonly problem: FileProblem
+
+  constructor(problem: FileProblem, message: string) {
+    super(message)
+    this.problem = problem
+  }
+}
+
+/** A group of runs that have the same session metadata, and may have left writes in flight. */
+export interface EarlierRuns {
+  readonly id: number
+  /** Null if their version did not record it. */
+  readonly about: string | null
+}
+
+export interface OpenedFile {
+  readonly db: Database.Database
+  /** The path of the file, without symbolic links. */
+  readonly path: string
+  readonly created: boolean
+  readonly earlier: readonly EarlierRuns[]
+  /** A problem that does not prevent using the store. */
+  readonly warning: string | undefined
+}
+
+/**
+ * Opens the file, locks it against other processes, and durably records the start of a run. On failure, it
+ * throws a `StoreError` and leaves the file unchanged.
+ */
+export function openFile(path: string, create: boolean): OpenedFile {
+  let created = true
+  try {
+    created = createIfMissing(resolve(path), create)
+    return { created, ...openExisting(realpathSync(path)) }
+  } catch (error) {
+    const cause = openErrorOf(error, path)
+    // If a new store cannot be created, the path is probably wrong, so do not retry.
+    throw created && cause instanceof DiskError ? new StoreError(cause.message) : cause
+  }
+}
+
+/** Classifies an error that occurred while the store at `path` was opened. */
+export function openErrorOf(error: unknown, path: string): StoreError {
+  if (error instanceof StoreError) return error
+  const code = codeOf(error) ?? ''
+  const why = explain(error, path)
+  if (/^SQLITE_(NOTADB|CORRUPT)/.test(code)) return new StoreFileError('damaged', why)
+  if (code.startsWith('SQLITE_BUSY')) return new LockedError(why)
+  return DISK_ERRORS.test(code) ? new DiskError(why) : new StoreError(why)
+}
+
+/** The disk is full, fails, or has become read-only. */
+const DISK_ERRORS = /^(SQLITE_(FULL|IOERR)|ENOSPC|EDQUOT|EIO|EROFS)/
+
+function createIfMissing(path: string, create: boolean): boolean {
+  const found = statSync(path, { throwIfNoEntry: false })
+  if (found === undefined) {
+    // SQLite would apply the old `-wal` to the new file.
+    if (existsSync(walOf(path))) {
+      throw new StoreFileError(
+        'missing',
+        `the store ${path} is missing, but ${walOf(path)} is there and may hold marks; put the missing file back, or ${RESTORE}`,
+      )
+    }
+    if (!create) {
+      throw new StoreFileError(
+        'missing',
+        `there is no store ${path}; put it back, or ${RESTORE}. store.create is false, because a new store would let stale writes pass`,
+      )
+    }
+    return createFile(path)
+  }
+  if (found.isDirectory()) {
+    throw new StoreError(`the store ${path} is a folder; store.path must name a file in it`)
+  }
+  if (!found.isFile()) throw new StoreError(`the store ${path} is not a regular file`)
+  if (found.size === 0) {
+    throw new StoreFileError(
+      'damaged',
+      `the store ${path} is empty: its marks are lost; ${RESTORE}`,
+    )
+  }
+  return false
+}
+
+/**
+ * Builds the store under a temporary name, so that a crash leaves no partial store. Returns false if another
+ * process created the store first.
+ */
+function createFile(path: string): boolean {
+  const folder = dirname(path)
+  const topmost = makeFolderSync(folder)
+  const draft = draftOf(path)
+  try {
+    // SQLite would create it world-readable. The `-wal` inherits this mode.
+    closeSync(openSync(draft, 'wx', MODE))
+    const db = retain(new Database(draft))
+    try {
+      db.exec(NEW_STORE)
+    } finally {
+      db.close()
+    }
+    fsyncPath(draft)
+    if (!nameDraft(draft, path)) return false
+  } finally {
+    removeDraft(draft)
+  }
+  fsyncPath(folder)
+  if (topmost !== undefined) {
+    for (let made = folder; made !== dirname(topmost); made = dirname(made)) {
+      fsyncPath(dirname(made))
+    }
+  }
+  return true
+}
+
+/** A temporary name for a file that is still being written. */
+export function draftOf(path: string): string {
+  return `${path}.new-${randomUUID()}`
+}
+
+export function removeDraft(draft: string): void {
+  for (const suffix of ['', ...AUXILIARY_SUFFIXES]) rmSync(draft + suffix, { force: true })
+}
+
+/** The files that may lie beside the main file. */
+export const AUXILIARY_SUFFIXES = ['-wal', '-shm', '-journal', MARKER_SUFFIX]
+
+/**
+ * Gives the draft its final name. Returns false if that name exists. It uses a hard link, because a rename
+ * would replace the store of a process that started at the same time.
+ */
+export function nameDraft(draft: string, path: string): boolean {
+  try {
+    linkSync(draft, path)
+  } catch (error) {
+    const code = codeOf(error)
+    if (code === 'EEXIST') return false
+    if (code !== 'EPERM' && code !== 'ENOTSUP' && code !== 'ENOSYS') throw error
+    renameSync(draft, path) // The file system has no hard links.
+  }
+  return true
+}
+
+/** Gives `path` the owner of `owned`. Root may create a store for another user, who has to be able to open it. */
+export function giveTo(owned: string, path: string): void {
+  if (process.getuid?.() !== 0) return
+  const { uid, gid } = statSync(owned)
+  chownSync(path, uid, gid)
+}
+
+export function fsyncPath(path: string): void {
+  const fd = openSync(path, 'r')
+  try {
+    fsyncSync(fd)
+  } finally {
+    closeSync(fd)
+  }
+}
+
+function openExisting(path: string): Omit<OpenedFile, 'created'> {
+  // SQLite would open a read-only file, fail to lock it, and report a failure of the disk.
+  accessSync(path, constants.R_OK | constants.W_OK)
+  // Has to be checked first: SQLite creates a missing `-wal`, deletes a damaged one, and applies any other.
+  const wal = inspectWal(path).kind
+  if (wal === 'mismatched') throw mismatched(path)
+  if (wal === 'damaged') throw incomplete(path, `has a damaged ${walOf(path)}, and may have lost`)
+  const db = retain(new Database(path, { fileMustExist: true, timeout: 0 }))
+  let hasAllMarks = false
+  try {
+    db.pragma('locking_mode = EXCLUSIVE')
+    checkFormat(db, path)
+    db.pragma('journal_mode = WAL')
+    db.pragma('synchronous = FULL')
+    // On macOS, fsync leaves the data in the drive's cache. This has no effect elsewhere.
+    db.pragma('fullfsync = ON')
+    // Only our `checkpoint` may move pages to the main file, because it keeps `run.complete` right.
+    db.pragma('wal_autocheckpoint = 0')
+    db.pragma('cache_size = -16384')
+    checkIntegrity(db, path)
+    const { clean, complete } = readRun(db)
+    hasAllMarks = complete || wal === 'usable' || hasMarker(db)
+    if (!hasAllMarks) throw incomplete(path, `has lost ${walOf(path)}, and with it`)
+    const warning = restrictAccess(path)
+    db.transaction(() => {
+      migrate(db)
+      checkIssueFloor(db, path)
+      if (!clean) db.exec(BEGIN_RUN)
+      db.prepare('UPDATE run SET clean = 0').run()
+    })()
+    checkpoint(db)
+    removeMarker(path)
+    return { db, path, earlier: readEarlierRuns(db), warning }
+  } catch (error) {
+    if (hasAllMarks) closeComplete(db)
+    else db.close()
+    throw error
+  }
+}
+
+/** The marker must be gone for good before the `-wal` gets new marks. */
+function removeMarker(path: string): void {
+  if (!existsSync(path + MARKER_SUFFIX)) return
+  rmSync(path + MARKER_SUFFIX)
+  fsyncPath(dirname(path))
+}
+
+function incomplete(path: string, what: string): StoreFileError {
+  return new StoreFileError(
+    'incomplete',
+    `the store ${path} ${what} its latest marks; put both files back as they were. Otherwise ${RESTORE}, ${THEN_RESUME}. The following override discards all marks of the -wal, so stale writes can pass until you resume. To use it, keep a copy of the files, and run: echo ${COMPLETE} > '${walOf(path)}'`,
+  )
+}
+
+function mismatched(path: string): StoreFileError {
+  return new StoreFileError(
+    'mismatched',
+    `the store ${path} and ${walOf(path)} do not belong together, and are left as they are: they are from different times or different stores, so marks would be lost. Copy the files of the stopped proxy again, into an empty folder, or ${RESTORE}. Moving the -wal away discards its marks. If you know that ${path} is the latest, and was copied after a stop, move its -wal away, and that of history.db too`,
+  )
+}
+
+/** The first prune or resume sets the version and the floor in one transaction. */
+function checkIssueFloor(db: Database.Database, path: string): void {
+  const isPruned = db.pragma('user_version', { simple: true }) === PRUNED_VERSION
+  if (!isPruned || readIssueFloor(db) !== undefined) return
+  throw new StoreFileError(
+    'damaged',
+    damaged(path, 'it was pruned or resumed, and has lost its issue floor'),
+  )
+}
+
+export function readEarlierRuns(db: Database.Database): EarlierRuns[] {
+  return db.prepare<[], EarlierRuns>('SELECT id, about FROM earlier_runs').all()
+}
+
+function checkFormat(db: Database.Database, path: string): void {
+  if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) {
+    throw new StoreFileError(
+      'foreign',
+      `the file ${path} is not a store of fencing-proxy, and is left as it is; ${CHECK_PATH}`,
+    )
+  }
+  const schema = db.pragma('user_version', { simple: true })
+  if (isKnownVersion(Number(schema))) return
+  throw new StoreFileError(
+    'unknown',
+    `the store ${path} has schema ${String(schema)}, and this program knows schema ${PRUNED_VERSION}; run the version of fencing-proxy that wrote it, or a newer one`,
+  )
+}
+
+/**
+ * Makes the store readable only by its owner. Stores of earlier versions, and many restored copies, are
+ * world-readable. Returns a warning if it stays so.
+ */
+function restrictAccess(path: string): string | undefined {
+  for (const each of [path, walOf(path)]) {
+    const { mode } = statSync(each)
+    if ((mode & 0o077) === 0) continue
+    try {
+      chmodSync(each, MODE)
+    } catch (error) {
+      // It belongs to another user, or the file system has no modes.
+      if (codeOf(error) !== 'EPERM') throw error
+      if ((mode & 0o007) !== 0) {
+        return `every user of this machine may read the store ${path}, which holds the key that seals tokens; make the file belong${asUser('to')}`
+      }
+    }
+  }
+  return undefined
+}
+
+/** Reads every page, so that damage is found now and not during the run. Takes about 0.2 s for 10^6 scopes. */
+function checkIntegrity(db: Database.Database, path: string): void {
+  const found: unknown = db.pragma('quick_check(1)', { simple: true })
+  if (found !== 'ok') throw new StoreFileError('damaged', damaged(path, String(found)))
+}
+
+function readRun(db: Database.Database): { clean: boolean; complete: boolean } {
+  const row = db.prepare<[], [number, number]>('SELECT clean, complete FROM run').raw().get()
+  return { clean: row?.[0] === 1, complete: row?.[1] === 1 }
+}
+
+/** Space for about 1000 pages, the amount written between two checkpoints. */
+const WAL_BYTES = 4 * 1024 * 1024
+
+/**
+ * Preallocates the `-wal` with zeros, which SQLite reads as the end of the log. While a file grows, each sync
+ * must also record its new length, which costs a second disk write. Does nothing if the disk is nearly full.
+ */
+export function reserveWal(path: string): void {
+  try {
+    const fd = openSync(walOf(path), 'r+')
+    try {
+      const { size } = fstatSync(fd)
+      const { bavail, bsize } = statfsSync(path)
+      if (size >= WAL_BYTES || bavail * bsize < 4 * WAL_BYTES) return
+      writeSync(fd, Buffer.alloc(WAL_BYTES - size), 0, WAL_BYTES - size, size)
+      fsyncSync(fd)
+    } finally {
+      closeSync(fd)
+    }
+  } catch {
+    // This is only an optimization. If the disk is full or fails, the next commit reports it.
+  }
+}
+
+/** Tells an operator what happened to the store at `path`, and what to do. */
+export function explain(error: unknown, path: string): string {
+  const code = codeOf(error)
+  const message = messageOf(error)
+  const prefix = `${code ?? 'unexpected'}: `
+  const cause = message.startsWith(prefix) ? message : prefix + message
+  switch (code?.replace(/^(SQLITE_[A-Z]+)_.*$/, '$1')) {
+    case 'SQLITE_BUSY':
+      return `the store ${path} is in use by another process${holderOf(path)}; only one can use it at a time, so stop that one or wait until it has ended`
+    case 'SQLITE_NOTADB':
+    case 'SQLITE_CORRUPT':
+      return damaged(path, cause)
+    case 'SQLITE_FULL':
+    case 'ENOSPC':
+    case 'EDQUOT':
+      return `the disk of the store ${path} is full; free some space (${cause})`
+    case 'SQLITE_IOERR':
+    case 'EIO':
+      return `the disk of the store ${path} failed; check the disk and the kernel log (${cause})`
+    case 'SQLITE_READONLY':
+    case 'SQLITE_CANTOPEN':
+    case 'SQLITE_PERM':
+    case 'EACCES':
+    case 'EPERM':
+    case 'EROFS':
+      return `the store ${path} cannot be written${asUser()}; the file, its -wal and its folder must be writable (${cause})`
+    case 'ENOENT':
+      return `the store ${path} cannot be created, because no folder can be created there; ${CHECK_PATH}`
+    case 'ENOTDIR':
+    case 'EEXIST':
+      return `the store ${path} cannot be created, because ${blockerOf(path)} is a file, not a folder; ${CHECK_PATH}`
+    default:
+      // The addon is built for one version of Node.js, and only if npm may run its install script.
+      if (code === 'ERR_DLOPEN_FAILED' || message.startsWith('Could not locate the bindings file'))
+        return `SQLite is missing, or made for another version of Node.js; install fencing-proxy again, with npm's option --allow-scripts=better-sqlite3`
+      return `the store ${path} cannot be used (${cause})`
+  }
+}
+
+function damaged(path: string, cause: string): string {
+  return `the store ${path} is damaged, or is not a store, and is left as it is; ${RESTORE} (${cause})`
+}
+
+/** The ancestor of `path` that is a file instead of a directory. */
+function blockerOf(path: string): string {
+  const above = dirname(path)
+  return above === dirname(above) || existsSync(above) ? above : blockerOf(above)
+}
+
+function asUser(word = 'by'): string {
+  const uid = process.getuid?.()
+  return uid === undefined ? '' : ` ${word} user ${uid}`
+}
+
+/** Names the process that has locked a file. Works only on Linux (proc(5), /proc/locks). */
+function holderOf(path: string): string {
+  try {
+    const { ino } = statSync(path)
+    const pid = new RegExp(`WRITE (\\d+) \\S+:${ino} `).exec(
+      readFileSync('/proc/locks', 'utf8'),
+    )?.[1]
+    return pid === undefined || pid === '0' ? '' : ` (process ${pid})`
+  } catch {
+    return ''
+  }
+}

@@ -1,0 +1,130 @@
+/**
+ * `store resume` for a SQLite store that is not in use. The result is that of `SharedStore.resume`.
+ *
+ * One transaction locks the old owners out. The wait for their writes follows, because the store may have lost its
+ * record of them. Meanwhile the store has the command's session as an earlier run. That session names no scopes. So
+ * if the wait is interrupted, a proxy of any release admits no write and grants no lease until it has waited itself.
+ */
+import { existsSync } from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Database } from 'better-sqlite3'
+import { formatDuration } from '../../base/duration.ts'
+import { locateStore, openLocated, type StoreLocation } from '../legacy/sqlite/location.ts'
+import { formatCommandInfo } from '../../core/store/metadata.ts'
+import type { ResumeRequest } from '../resume.ts'
+import { StoreError } from '../../core/store/store.ts'
+import { checkpoint, closeComplete } from './complete.ts'
+import {
+  draftOf,
+  fsyncPath,
+  giveTo,
+  nameDraft,
+  openErrorOf,
+  openFile,
+  removeDraft,
+} from './file.ts'
+import { raiseGeneration, readGeneration } from './generation.ts'
+import { closeStore, END_LEASES, isLoss, longestSilenceMs } from './offline.ts'
+import { STAMP } from './stamp.ts'
+import { walOf } from './wal.ts'
+
+export interface FileResumeRequest extends ResumeRequest {
+  readonly path: string
+  /** Whether a missing store is created. Its folder must exist. */
+  readonly create: boolean
+}
+
+/**
+ * Returns the lowest generation, which an earlier resume may have set higher. Rejects with a `StoreError`.
+ *
+ * @param report receives progress messages
+ */
+export async function resumeFile(
+  request: FileResumeRequest,
+  report: (message: string) => void,
+): Promise<bigint> {
+  let db: Database | undefined
+  try {
+    db = openOrCreate(locateStore(request.path), request, report)
+    const waitMs = lockOut(db, request)
+    report(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
+    await sleep(waitMs)
+    db.exec('BEGIN; DELETE FROM left_behind; DELETE FROM earlier_runs; COMMIT')
+    const generation = readGeneration(db) ?? request.generation
+    closeStore(db)
+    return generation
+  } catch (error) {
+    if (db?.open === true) closeComplete(db)
+    throw openErrorOf(error, request.path)
+  }
+}
+
+/** Returns how long the writes of the old owners may still take effect. */
+function lockOut(db: Database, { generation, silenceMs }: ResumeRequest): number {
+  const waitMs = Math.max(silenceMs, longestSilenceMs(db))
+  db.transaction(() => {
+    db.exec(`${STAMP}; ${END_LEASES}`)
+    raiseGeneration(db, generation)
+    const about = formatCommandInfo('store resume', waitMs)
+    db.prepare('INSERT INTO earlier_runs (about) VALUES (?)').run(about)
+  })()
+  // If the `-wal` is lost after an interruption, `restore` salvages only the main file.
+  checkpoint(db)
+  return waitMs
+}
+
+function openOrCreate(
+  location: StoreLocation,
+  request: FileResumeRequest,
+  report: (message: string) => void,
+): Database {
+  const path = resolve(location.path)
+  try {
+    const { db, warning } = openLocated(location, false)
+    if (warning !== undefined) report(warning)
+    return db
+  } catch (error) {
+    if (!isLoss(error)) throw error
+    if (error.problem !== 'missing' || existsSync(walOf(path))) {
+      throw new StoreError(
+        `${error.message}. Then repeat this command. Without a backup, move ${path} and its -wal away, and repeat it: the new generation replaces the marks`,
+      )
+    }
+  }
+  if (!request.create) {
+    throw new StoreError(
+      `there is no store ${path}. Name it with --data DIR, or --config FILE. With either flag, a lost store is created anew`,
+    )
+  }
+  if (!existsSync(dirname(path))) {
+    throw new StoreError(
+      `there is no store ${path}, and no folder for it. Check the path, the working directory, and that the volume is mounted. If the folder is lost, create it for the user of the proxy, and repeat this command`,
+    )
+  }
+  createResumed(path, request)
+  report(
+    `there was no store ${path}, so a new one was created. If the proxy has its store elsewhere, old tokens still pass there`,
+  )
+  return openFile(path, false).db
+}
+
+/** The store gets its name last. Without the generation, it would admit every token. */
+function createResumed(path: string, request: ResumeRequest): void {
+  const draft = draftOf(path)
+  try {
+    const { db } = openFile(draft, true)
+    try {
+      lockOut(db, request)
+    } finally {
+      closeStore(db)
+    }
+    giveTo(dirname(path), draft)
+    if (!nameDraft(draft, path)) {
+      throw new StoreError(`a proxy has just created ${path}. Stop it, and repeat this command`)
+    }
+    fsyncPath(dirname(path))
+  } finally {
+    removeDraft(draft)
+  }
+}

@@ -1,0 +1,277 @@
+import type { Worker } from 'node:worker_threads'
+import { messageOf } from '../../base/errors.ts'
+import type { Token } from '../../base/token.ts'
+import type { Maintenance } from '../../core/store/maintenance.ts'
+import { pages } from '../../core/store/pages.ts'
+import {
+  DiskError,
+  LockedError,
+  StoreError,
+  type Commit,
+  type Committed,
+  type EmbeddedStore,
+  type LeaseRow,
+  type MarkRow,
+  type Raise,
+  type StoreEvents,
+} from '../../core/store/store.ts'
+import { keepStoreThread, takeStoreThread } from './thread.ts'
+import type { EarlierRuns } from './file.ts'
+import type {
+  Responses,
+  Requests,
+  FromThread,
+  RaisedTuple,
+  RaiseTuple,
+  StoreFile,
+  ToThread,
+} from './worker.ts'
+
+type Opened = Extract<FromThread, { kind: 'opened' }>
+
+/** A call that awaits the thread's response. */
+interface Waiting {
+  readonly resolve: (result: never) => void
+  readonly reject: (error: StoreError) => void
+}
+
+/**
+ * A store in an SQLite file, which only one process can open at a time. A worker thread does all the work, and
+ * responds in the order of the calls.
+ *
+ * The only other sessions are earlier runs that may have left writes in flight. The file lock proves that they
+ * are dead. Runs with the same metadata appear as one silent session, which the replica evicts like any other.
+ */
+export class SqliteStore implements EmbeddedStore {
+  readonly maxRaises = 1000
+  readonly maintenance: Maintenance = {
+    status: async () => ({ ...(await this.#call('floors', undefined)), hasOlderVersion: false }),
+    scan: (prefix) => pages((after) => this.#call('scan', [prefix, after])),
+    unused: (marks) => this.#call('unused', marks),
+    prune: (marks, floor) => this.#call('prune', [marks, floor]),
+    lower: (lowering) => this.#call('lower', lowering),
+  }
+  /** The store is new and has no marks. */
+  readonly created: boolean
+  readonly #importedKeys: Opened['importedKeys']
+  readonly #thread: Worker
+  readonly #events: StoreEvents
+  readonly #waiting: Waiting[] = []
+  /** Pending backups. They have their own queue, because later calls may finish first. */
+  readonly #backups: Waiting[] = []
+  #earlier: readonly EarlierRuns[]
+  /** The metadata with which the session opened. */
+  #about = ''
+  /** Whether that metadata still has to be stored. */
+  #isAboutPending = false
+  /** Why later calls fail; undefined while the store is open. */
+  #ended: StoreError | undefined
+  #closing: Promise<void> | undefined
+  #onExit: (() => void) | undefined
+
+  /**
+   * Rejects with a `StoreError` that names the problem and its remedy. After a `DiskError` or a `LockedError`,
+   * the file itself may be intact.
+   */
+  static open({ path, create }: StoreFile, events: StoreEvents): Promise<SqliteStore> {
+    const thread = takeStoreThread()
+    thread.postMessage({ path, create } satisfies StoreFile)
+    return new Promise((resolve, reject) => {
+      const fail = (error: unknown) => reject(deathOf(error))
+      thread.once('error', fail)
+      thread.once('exit', fail)
+      thread.once('message', (first: FromThread) => {
+        thread.off('error', fail).off('exit', fail)
+        if (first.kind === 'opened') resolve(new SqliteStore(thread, first, events))
+        else if (first.kind !== 'refused') reject(deathOf(first.kind))
+        else if (first.cause === undefined) reject(new StoreError(first.why))
+        else {
+          keepStoreThread(thread)
+          reject(first.cause === 'disk' ? new DiskError(first.why) : new LockedError(first.why))
+        }
+      })
+    })
+  }
+
+  private constructor(thread: Worker, opened: Opened, events: StoreEvents) {
+    this.created = opened.created
+    this.#earlier = opened.earlier
+    this.#importedKeys = opened.importedKeys
+    this.#thread = thread
+    this.#events = events
+    if (opened.warning !== undefined) events.warned(opened.warning)
+    let cause: unknown
+    thread.on('message', (message: FromThread) => this.#onMessage(message))
+    thread.on('error', (error) => (cause = error))
+    thread.on('exit', (code) => this.#exited(cause ?? code))
+  }
+
+  async commit(commit: Commit): Promise<Committed> {
+    const { session, opens } = commit
+    if (opens !== undefined) {
+      // Locking the file has already begun the session. Its metadata is stored with its first change, because
+      // until then it has no writes in flight.
+      this.#about = opens
+      this.#isAboutPending = true
+      return this.#result(session, [])
+    }
+    const isEvicted = (name: string) => commit.evicts.some((each) => each.session === name)
+    const evicted = this.#earlier.filter((runs) => isEvicted(nameOf(runs)))
+    const { presenceDeletes, returns, leaseDeletes, leasePuts, raises } = commit
+    const peerMetadata = commit.peerMetadata?.flatMap(({ session: name, about }) =>
+      this.#earlier.filter((runs) => nameOf(runs) === name).map(({ id }) => ({ id, about })),
+    )
+    const raised = await this.#call('commit', {
+      presenceDeletes,
+      returns,
+      leaseDeletes,
+      leasePuts,
+      raises: raises.map(tupleOf),
+      about: commit.metadata ?? (this.#isAboutPending ? this.#about : undefined),
+      peerMetadata,
+      evicts: evicted.map(({ id }) => id),
+      evictsSelf: isEvicted(session),
+    })
+    this.#isAboutPending = false
+    if (evicted.length > 0) this.#earlier = this.#earlier.filter((runs) => !evicted.includes(runs))
+    return this.#result(session, raised)
+  }
+
+  #result(session: string, raised: readonly RaisedTuple[]): Committed {
+    return {
+      raised: raised.map(([mark, from, older, spent, isImplied]) =>
+        isImplied ? { mark, from, older, spent, isImplied } : { mark, from, older, spent },
+      ),
+      wanted: [],
+      sessions: this.#earlier.map((runs) => ({
+        session: nameOf(runs),
+        number: 0n,
+        about: runs.about ?? this.#about,
+      })),
+      leader: session,
+    }
+  }
+
+  listen(): void {
+    // No other process uses the store, so there are no notifications.
+  }
+
+  read(scope: string): Promise<MarkRow | undefined> {
+    return this.#call('read', scope)
+  }
+
+  list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
+    return this.#call('list', [prefix, after, limit])
+  }
+
+  leases(after: string | undefined, limit: number): Promise<LeaseRow[]> {
+    return this.#call('leases', [after, limit])
+  }
+
+  lease(scope: string): Promise<LeaseRow | undefined> {
+    return this.#call('lease', scope)
+  }
+
+  leased(scopes: readonly string[]): Promise<string[]> {
+    return this.#call('leased', scopes)
+  }
+
+  async sealingKey(fresh: Buffer): Promise<Buffer> {
+    return Buffer.from(await this.#call('sealingKey', fresh))
+  }
+
+  importedKey(scope: string, token: Token): Buffer | undefined {
+    const imported = this.#importedKeys.get(scope)
+    return imported?.token === token ? Buffer.from(imported.key) : undefined
+  }
+
+  count(): Promise<number> {
+    return this.#call('count', undefined)
+  }
+
+  backup(path: string): Promise<void> {
+    return this.#send(this.#backups, { method: 'backup', payload: path })
+  }
+
+  findFileChange(): Promise<string | undefined> {
+    return this.#call('fileChange', undefined)
+  }
+
+  close(): Promise<void> {
+    return (this.#closing ??= new Promise((resolve) => {
+      if (this.#ended !== undefined) {
+        resolve()
+        return
+      }
+      this.#ended = new StoreError('the store is closed')
+      this.#onExit = resolve
+      this.#thread.postMessage({ method: 'close', payload: undefined } satisfies ToThread)
+    }))
+  }
+
+  #call<Kind extends keyof Requests>(
+    method: Kind,
+    payload: Requests[Kind],
+  ): Promise<Responses[Kind]> {
+    return this.#send(this.#waiting, { method, payload })
+  }
+
+  #send<Result>(queue: Waiting[], message: object): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      if (this.#ended !== undefined) {
+        reject(this.#ended)
+        return
+      }
+      queue.push({ resolve, reject })
+      this.#thread.postMessage(message)
+    })
+  }
+
+  #onMessage(message: FromThread): void {
+    switch (message.kind) {
+      case 'response':
+        this.#waiting.shift()?.resolve(message.response as never)
+        return
+      case 'failed':
+        this.#waiting.shift()?.reject(new StoreError(message.why))
+        return
+      case 'backedUp': {
+        const waiting = this.#backups.shift()
+        if (message.why === undefined) waiting?.resolve(undefined as never)
+        else waiting?.reject(new StoreError(message.why))
+        return
+      }
+      case 'checkpointFailed':
+        this.#events.failed(new StoreError(message.why))
+        return
+      case 'opened':
+      case 'refused':
+        throw new Error(`the store's thread sent '${message.kind}' twice`)
+      default:
+        message satisfies never
+    }
+  }
+
+  #exited(cause: unknown): void {
+    const death = this.#ended ?? deathOf(cause)
+    this.#ended = death
+    for (const { reject } of [...this.#waiting.splice(0), ...this.#backups.splice(0)]) reject(death)
+    if (this.#onExit === undefined) this.#events.died(death)
+    else this.#onExit()
+  }
+}
+
+/** The session that stands for earlier runs. */
+function nameOf({ id }: EarlierRuns): string {
+  return `earlier-${id}`
+}
+
+/** Tuples are cheaper to send to the thread than objects. */
+function tupleOf({ scope, to, oldest, rises, spentBy, by }: Raise): RaiseTuple {
+  return [scope, to, oldest !== undefined, rises, spentBy, by]
+}
+
+function deathOf(cause: unknown): StoreError {
+  const why = messageOf(cause)
+  return new StoreError(`the thread of the store died, restart the process (${why})`)
+}

@@ -1,0 +1,118 @@
+/** Reports the requests of the lease API to the metrics, the log, the history and the records. */
+import type { FastifyRequest } from 'fastify'
+import type { Log } from '../../base/log.ts'
+import type { Clients } from '../../http/client.ts'
+import type { LeasableScopes } from '../../core/routing/leasable.ts'
+import { logFailure } from '../failure.ts'
+import type { History } from '../../diagnostics/history/history.ts'
+import type { Metrics } from '../metrics.ts'
+import type { Recorder } from '../../diagnostics/records/recorder.ts'
+import type { ThrottledLog } from '../throttled-log.ts'
+import type { LeaseApiEvents } from '../../core/lease/events.ts'
+import { RELAYED } from '../../core/lease/relay.ts'
+import type { AcquireBody } from '../../core/lease/schemas.ts'
+import { mayAskAgain } from '../../core/lease/waiting-clients.ts'
+
+interface Dependencies {
+  readonly scopes: LeasableScopes
+  readonly clients: Clients
+  readonly metrics: Metrics
+  readonly log: Log
+  readonly refusals: ThrottledLog
+  readonly history: History
+  readonly recorder: Pick<
+    Recorder,
+    'recordValidLeaseRequest' | 'recordRefusedLeaseRequest' | 'recordInvalid'
+  >
+}
+
+export function reportLeaseApi(dependencies: Dependencies): LeaseApiEvents {
+  const { clients, metrics, log, refusals, history } = dependencies
+  return {
+    acquireEnded: (request, status) => recordAcquire(dependencies, request, status),
+    refused: (request, status) => reportRefusal(dependencies, request, status),
+    forbidden({ id: requestId, method, raw }, scope, reason) {
+      refusals.warn(
+        { event: 'lease_refused', result: '403', requestId, method, scope, reason },
+        'a request to the lease service was forbidden',
+        () => clients.of(raw),
+      )
+    },
+    timedOut: () => metrics.leaseTimeouts.inc(),
+    renewalEnded: (result) => metrics.leaseRenewals.inc({ result }),
+    gaveUp(scope, holder, hasLeft) {
+      history.note({ event: 'lease_refused', scope, holder, result: hasLeft ? 'left' : undefined })
+    },
+    leaderUnreachable(address, err) {
+      refusals.warn(
+        { event: 'leader_unreachable', address, err },
+        'the leader did not respond; if this persists, check its `advertise` setting, and that this replica can reach that address',
+      )
+    },
+    failed: (error) =>
+      logFailure(log, 'lease_failed', error, 'the lease service failed unexpectedly'),
+  }
+}
+
+/** Logs a refusal. Omits the path, which contains the secret lease id. */
+function reportRefusal(
+  { refusals, history, clients, scopes }: Dependencies,
+  request: FastifyRequest,
+  status: number,
+): void {
+  // `forbidden` knows the reason.
+  if (status === 403) return
+  const about = { result: status.toString(), requestId: request.id }
+  const client = () => clients.of(request.raw)
+  if (status === 410 && request.method === 'POST') {
+    refusals.warn(
+      { event: 'lease_renewal_failed', ...about },
+      'a holder tried to renew a lease that has ended',
+      client,
+    )
+    return
+  }
+  const line = { event: 'lease_refused', ...about, method: request.method }
+  // Contention is normal, so it is not logged as a warning.
+  if (status === 409) {
+    const body = request.body as AcquireBody
+    const { scope, holder } = body
+    const asking = clients.holder(request.raw, holder ?? undefined)
+    // A relayed request is recorded by the replica that knows the client. `WaitingClients` records a wait.
+    if (request.headers[RELAYED] === undefined && !mayAskAgain(body)) {
+      history.note({ event: 'lease_refused', scope: scopes.find(scope) ?? scope, holder: asking })
+    }
+    refusals.info(
+      { ...line, scope },
+      'a lease was refused, because another client holds the scope',
+      client,
+    )
+  } else if (status === 404 || status === 410) {
+    refusals.info(line, 'a request to the lease service found no such lease or path', client)
+  } else refusals.warn(line, 'a request to the lease service was refused', client)
+}
+
+const REFUSED = {
+  forbidden: 'The client may not have the lease that it asked for.',
+  invalid: 'The request for a lease named a scope that no route allows, or had another error.',
+}
+
+/** A 409 and a 5xx are no mistakes of the client or of the settings. */
+function recordAcquire(
+  { recorder, clients }: Dependencies,
+  { raw, headers }: FastifyRequest,
+  status: number,
+): void {
+  // A relayed request is recorded by the replica that knows the client.
+  if (headers[RELAYED] !== undefined || status >= 500) return
+  if (status < 400 || status === 409) {
+    recorder.recordValidLeaseRequest()
+    return
+  }
+  const from = clients.of(raw)
+  const cause = status === 403 ? 'forbidden' : 'invalid'
+  recorder.recordRefusedLeaseRequest(cause, from)
+  // Any valid request ends that streak, so a job that runs seldom would not be listed.
+  const request = { reason: REFUSED[cause], method: raw.method, sender: from.client ?? from.remote }
+  recorder.recordInvalid(request, undefined)
+}

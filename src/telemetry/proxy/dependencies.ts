@@ -1,0 +1,27 @@
+import type { Log } from '../../base/log.ts'
+import type { Clients } from '../../http/client.ts'
+import type { AccessLog } from '../access-log.ts'
+import type { History } from '../../diagnostics/history/history.ts'
+import type { Metrics } from '../metrics.ts'
+import type { RecordSettings } from '../../diagnostics/records/reclassify.ts'
+import type { Recorder } from '../../diagnostics/records/recorder.ts'
+import type { ThrottledLog } from '../throttled-log.ts'
+import type { Tracing } from '../tracing.ts'
+import type { Request } from '../../core/proxy/request.ts'
+import type { ProxySettings } from '../../core/proxy/settings.ts'
+
+/** The proxy gets such snapshots, and passes them back with its events. */
+export interface ReportSettings extends ProxySettings {
+  readonly recording: RecordSettings
+}
+
+export interface ReportDependencies {
+  readonly metrics: Metrics
+  readonly log: Log
+  readonly refusals: ThrottledLog
+  readonly accessLog: AccessLog
+  readonly history: History
+  readonly recorder: Recorder<Request>
+  readonly clients: Clients
+  readonly tracing: Tracing | undefined
+}

@@ -1,0 +1,75 @@
+/** The history entries of a write. It has one in each of its scopes. */
+import type { Sender, WriteInfo } from '../../base/sender.ts'
+import { REFUSALS } from '../../http/problems.ts'
+import type { WriteEvent } from '../../core/proxy/write-event.ts'
+import type { Request } from '../../core/proxy/request.ts'
+import type { ReportDependencies } from './dependencies.ts'
+import type { RefusalReport } from '../../core/proxy/refusal.ts'
+import { describeSender } from '../../core/proxy/sender.ts'
+
+export function noteWrite(
+  deps: ReportDependencies,
+  request: Request,
+  event: WriteEvent,
+  refusal: RefusalReport | undefined,
+): void {
+  const { history } = deps
+  const { write } = event
+  const sender = write.sender ?? senderOf(deps, request)
+  if (event.kind === 'left') {
+    if (event.at === 'commit') return
+    for (const { route, scope, token } of write.parts ?? [write])
+      history.note({ event: 'barrier_timeout', route, scope, token, result: 'left' }, sender)
+  } else if (event.kind !== 'refused' && event.decision === 'accepted') {
+    const { outcome } = event
+    for (const { route, scope, token, isOverlapped } of write.parts ?? [write]) {
+      if (outcome.kind === 'unknown')
+        history.note({ event: 'outcome_unknown', route, scope, token, result: outcome.why }, sender)
+      else if (outcome.kind === 'responded' && isOverlapped !== true)
+        history.note({ event: 'write', route, scope, token }, sender)
+    }
+  }
+  if (refusal === undefined) return
+  noteCauses(deps, refusal, sender)
+  if (write.parts === undefined) return
+  const { event: name = 'write_refused', causes } = refusal
+  for (const { route, scope, token } of write.parts.filter((part) => !causes.includes(part)))
+    history.note({ event: name, route, scope, token, result: 'other_scope' }, sender)
+}
+
+/** A write is forwarded although the fence would refuse it. A bad token has the same entries as when it is refused. */
+export function noteUnenforced(
+  deps: ReportDependencies,
+  request: Request,
+  { route, scope }: WriteInfo,
+  refusal: RefusalReport,
+): void {
+  const { result } = refusal
+  const sender = senderOf(deps, request)
+  if (result === 'stale' || result === 'unissued') noteCauses(deps, refusal, sender, 'observed')
+  else deps.history.note({ event: 'write_passed', route, scope, result }, sender)
+}
+
+function noteCauses(
+  { history }: ReportDependencies,
+  refusal: RefusalReport,
+  sender: () => Sender,
+  result?: 'observed',
+): void {
+  const event = REFUSALS[refusal.result].history
+  if (event === undefined) return
+  for (const { route, scope, token, overtakenBy, isBelowFloor } of refusal.causes) {
+    // Readers take the mark of an entry for the token of a newer owner.
+    const mark = isBelowFloor === true ? undefined : (overtakenBy ?? refusal.highest)
+    history.note(
+      event === 'write_refused'
+        ? { event: refusal.event ?? event, route, scope, token, result: refusal.result }
+        : { event, route, scope, token, mark, result },
+      sender,
+    )
+  }
+}
+
+function senderOf({ clients }: ReportDependencies, request: Request): () => Sender {
+  return () => describeSender(clients, request)
+}

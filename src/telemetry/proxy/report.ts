@@ -1,0 +1,219 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Outcome } from '../../base/outcome.ts'
+import type { WriteInfo } from '../../base/sender.ts'
+import type { Write } from '../../core/fence/write.ts'
+import { titleOf, type Problem, type ResponseDetails } from '../../http/problems.ts'
+import { logFailure } from '../failure.ts'
+import { OVERLAPPED } from '../../diagnostics/records/types.ts'
+import type { Forwarded, Result, Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
+import type { ProxyEvents } from '../../core/proxy/events.ts'
+import { UNROUTED, settleRuleFor, type Plan } from '../../core/proxy/plan.ts'
+import type { ReportDependencies, ReportSettings } from './dependencies.ts'
+import { noteUnenforced, noteWrite } from './history.ts'
+import { logUnenforced, logWrite } from './log.ts'
+import { recordIfEndless, recordInvalid, recordWrite } from './records.ts'
+import { describeRefusal, type RefusalReport } from '../../core/proxy/refusal.ts'
+import type { Request } from '../../core/proxy/request.ts'
+import { SettleWarnings } from './settle-warnings.ts'
+
+/** An open write is reported at most once in this time. */
+const PROGRESS_MS = 1_000
+
+/** Reports requests to the metrics, the log, the history, the records and the trace. */
+export class Report implements ProxyEvents {
+  readonly #deps: ReportDependencies
+  readonly #currentSettings: () => ReportSettings
+  readonly #settleWarnings: SettleWarnings
+  /** How long each open write had taken when it was last reported. */
+  readonly #reportedMs = new WeakMap<Request, number>()
+  #isStopping = false
+
+  constructor(deps: ReportDependencies, currentSettings: () => ReportSettings) {
+    this.#deps = deps
+    this.#currentSettings = currentSettings
+    this.#settleWarnings = new SettleWarnings(deps)
+  }
+
+  /** From now on, `unavailable` is not recorded, because the refusals of a stop say nothing about the next run. */
+  stopping(): void {
+    this.#isStopping = true
+  }
+
+  // The end of a write
+
+  writeEnded(
+    request: Request,
+    settings: ReportSettings,
+    plan: Plan,
+    event: WriteEvent,
+    refusal: RefusalReport | undefined,
+  ): void {
+    const deps = this.#deps
+    const current = this.#currentSettings()
+    this.#countWrite(request, event)
+    if ('upstreamMs' in event)
+      this.#checkSettle(request, current === settings ? plan : current.planner.plan(request), event)
+    noteWrite(deps, request, event, refusal)
+    logWrite(deps, request, event, refusal)
+    if (!this.#isStopping || event.result !== 'unavailable')
+      recordWrite(deps.recorder, request, settings, plan, event)
+  }
+
+  #countWrite({ req }: Request, event: WriteEvent): void {
+    const { metrics } = this.#deps
+    const { route } = event.write
+    this.#count(req, event.write, event.result)
+    if (event.kind === 'refused' && event.result === 'stale')
+      metrics.staleWrites.inc({ route, mode: 'enforce' })
+    else if (event.kind === 'left' && event.at === 'barrier') metrics.abandonedWaits.inc()
+    else if (event.kind === 'fenced' && event.outcome.kind === 'unknown')
+      metrics.unknownOutcomes.inc({ route, reason: event.outcome.why })
+  }
+
+  /** `plan` is that of the current settings, by which the findings judge the write too. */
+  #checkSettle(request: Request, plan: Plan, { route, outcome, upstreamMs }: Forwarded): void {
+    const rule = settleRuleFor(plan, this.#currentSettings().config)
+    if (rule === undefined || upstreamMs === undefined) return
+    if (outcome.kind === 'responded') this.#settleWarnings.checkStatus(route, rule, outcome.status)
+    // Without `settle`, a timeout has its own log line and finding.
+    else if (outcome.why === 'timeout' && !rule.isConfigured) return
+    this.#settleWarnings.checkDuration(request, route, rule, upstreamMs)
+  }
+
+  // While a write is open
+
+  stillOpen(request: Request, upstreamMs: number): void {
+    if (upstreamMs - (this.#reportedMs.get(request) ?? 0) < PROGRESS_MS) return
+    this.#reportedMs.set(request, upstreamMs)
+    const { planner, config, recording } = this.#currentSettings()
+    const plan = planner.plan(request)
+    const rule = settleRuleFor(plan, config)
+    if (rule === undefined) return
+    const route = 'route' in plan ? plan.route.label : (plan.info ?? UNROUTED).route
+    this.#settleWarnings.checkDuration(request, route, rule, upstreamMs)
+    this.#deps.recorder.recordOpen(request, route, upstreamMs, recording)
+  }
+
+  waiting(req: IncomingMessage, { route }: Write, where: 'commit' | 'barrier'): () => void {
+    const { metrics, tracing } = this.#deps
+    const meter = metrics.of(route)
+    const since = performance.now()
+    const endSpan = tracing?.wait(req, where)
+    meter.waiting++
+    return () => {
+      meter.waiting--
+      endSpan?.()
+      if (where === 'barrier') metrics.barrierWait.observe((performance.now() - since) / 1000)
+    }
+  }
+
+  inFlight({ route }: Write, change: 1 | -1): void {
+    this.#deps.metrics.of(route).inFlight += change
+  }
+
+  unenforced(request: Request, settings: ReportSettings, unenforced: Unenforced): void {
+    const deps = this.#deps
+    const { write, decision, explanation } = unenforced
+    const refusal = describeRefusal(write, decision, explanation)
+    if (decision === 'stale') deps.metrics.staleWrites.inc({ route: write.route, mode: 'observe' })
+    noteUnenforced(deps, request, write, refusal)
+    logUnenforced(deps, request, refusal)
+    recordIfEndless(deps.recorder, request, settings, unenforced)
+  }
+
+  overlapped(request: Request, { recording }: ReportSettings, write: Write): void {
+    const { history, recorder } = this.#deps
+    const { route, scope, token, sender, parts = [write] } = write
+    history.note({ event: 'write', route, scope, token, result: OVERLAPPED }, sender)
+    // The history has an entry for each scope, and the records count writes.
+    if (parts.filter((part) => part.isOverlapped).length === 1)
+      recorder.recordOverlap(request, route, recording)
+  }
+
+  // Every request
+
+  begin(req: IncomingMessage): void {
+    this.#deps.tracing?.begin(req)
+  }
+
+  identified(req: IncomingMessage, requestId: string): void {
+    this.#deps.accessLog.begin(req, requestId)
+  }
+
+  exchanged(
+    { req, id }: Request,
+    { recording }: ReportSettings,
+    route: string,
+    began: number,
+    outcome: Outcome,
+  ): void {
+    const { recorder, refusals, clients, metrics } = this.#deps
+    recorder.recordExchange(outcome, recording)
+    if (outcome.kind === 'unsent' && outcome.why === 'unreachable') {
+      refusals.warn(
+        { event: 'backend_unreachable', route, requestId: id, err: outcome.cause },
+        'no connection to the upstream',
+        () => clients.of(req),
+      )
+    }
+    const code = outcome.kind === 'responded' ? outcome.status.toString() : outcome.why
+    metrics.of(route).exchanged(code, (performance.now() - began) / 1000)
+  }
+
+  /** Gives a request's result to the metrics, its span and the access log. */
+  #count(
+    req: IncomingMessage,
+    info: WriteInfo,
+    result: Result | 'lease' | 'refused' | 'answered',
+  ): void {
+    const { metrics, tracing, accessLog } = this.#deps
+    metrics.of(info.route).count(result)
+    tracing?.recordResult(req, info, result)
+    accessLog.recordResult(req, info, result)
+  }
+
+  end(req: IncomingMessage, res: ServerResponse): void {
+    this.#deps.tracing?.end(req, res)
+    this.#deps.accessLog.end(req, res)
+  }
+
+  failed(error: unknown): void {
+    logFailure(
+      this.#deps.log,
+      'request_failed',
+      error,
+      'a request failed because of an unexpected error',
+    )
+  }
+
+  // Requests that are no writes
+
+  readEnded({ req }: Request): void {
+    this.#count(req, UNROUTED, 'read')
+  }
+
+  served(req: IncomingMessage, result: 'lease' | 'answered'): void {
+    this.#count(req, UNROUTED, result)
+  }
+
+  /** The path is not logged, because it may contain a lease id. */
+  rejected(req: IncomingMessage, problem: Problem, details: ResponseDetails): void {
+    const { refusals, clients, recorder } = this.#deps
+    if (problem === 'leases-off' && req.method === 'POST')
+      recorder.recordRefusedLeaseRequest(problem, clients.of(req))
+    this.#count(req, UNROUTED, 'refused')
+    refusals.warn(
+      {
+        event: 'request_refused',
+        result: problem,
+        reason: details.detail,
+        method: req.method,
+        requestId: details.requestId,
+      },
+      'a request was refused before it reached the fence',
+      () => clients.of(req),
+    )
+    // A stop says nothing about the next run.
+    if (problem !== 'stopping') recordInvalid(this.#deps, req, details.detail ?? titleOf(problem))
+  }
+}

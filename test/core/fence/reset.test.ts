@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { reset } from '../../../src/stores/reset.ts'
+import { StoreError } from '../../../src/core/store/store.ts'
+import { token } from '../../stores/session.ts'
+import { startUpstream, until, write } from '../../support/harness.ts'
+import { replicasOf } from '../../support/replicas.ts'
+
+test('a replica that was cut off during a reset forgets the wrong mark', async (t) => {
+  const api = await startUpstream(t)
+  const { store, join } = replicasOf(t, api.url, {
+    store: { type: 'postgres', schema: 'fencing', sessionTtlMs: 2_000 },
+    fence: { settleMs: 100 },
+  })
+  let isCutOff = false
+  const proxy = await join({}, () => {
+    if (isCutOff) throw new StoreError('unreachable')
+  })
+  assert.equal((await write(proxy.port, 1_700_000_000)).status, 200)
+  isCutOff = true
+  const request = { by: 'operator', lastGrant: undefined, areLeasesOn: false, settleMs: 100 }
+  await reset(store, { ...request, scope: '/jobs/17', to: token('43') }, () => undefined)
+  assert.equal((await write(proxy.port, 43)).status, 409)
+  isCutOff = false
+  // Each refusal uses the cached mark, so it would never become idle.
+  await until(async () => (await write(proxy.port, 43)).status === 200, 'the owner passes')
+  assert.equal((await write(proxy.port, 42)).status, 409)
+})

@@ -1,0 +1,33 @@
+import type { TestContext } from 'node:test'
+import { MemoryStore } from '../store/memory.ts'
+import {
+  startProxy,
+  startUpstream,
+  until,
+  type Ask,
+  type Overrides,
+} from '../../support/harness.ts'
+import { withCalls } from '../../support/store.ts'
+import { renew } from './asks.ts'
+
+/** Two replicas that share a store. Resolves when the follower reaches the leader. */
+export async function startPair(
+  t: TestContext,
+  ofLeader: Overrides = {},
+  ofFollower = ofLeader,
+  ask: Ask = {},
+) {
+  const store = new MemoryStore()
+  const upstream = await startUpstream(t)
+  const open = () =>
+    Promise.resolve({ store: withCalls(store, { close: () => Promise.resolve() }), created: false })
+  const shared = {
+    leases: {},
+    store: { type: 'postgres', schema: 'fencing', sessionTtlMs: 10_000 },
+  } as const
+  const leader = await startProxy(t, upstream.url, { ...shared, ...ofLeader }, { store: open })
+  await until(() => leader.events('leads').length === 1)
+  const follower = await startProxy(t, upstream.url, { ...shared, ...ofFollower }, { store: open })
+  await until(async () => (await renew(follower.port, 'none', ask)).status === 410)
+  return { leader, follower, store }
+}

@@ -1,0 +1,292 @@
+import assert from 'node:assert/strict'
+import { readdirSync } from 'node:fs'
+import http from 'node:http'
+import { describe, test, type TestContext } from 'node:test'
+import { BufferedUpload } from '../../../src/core/proxy/upstream/buffered-upload.ts'
+import type { ForwardSettings, Outgoing } from '../../../src/core/proxy/upstream/exchange.ts'
+import { createForwarder } from '../../../src/core/proxy/upstream/http1/forward.ts'
+import {
+  ROUTE,
+  connect,
+  head,
+  listenOn,
+  problem,
+  startProxy,
+  startUpstream,
+  until,
+  write,
+  type Overrides,
+  type RawClient,
+  type Seen,
+} from '../../support/harness.ts'
+
+const MB = 1_000_000
+const CHUNKED = 'Transfer-Encoding: chunked'
+const LAST_CHUNK = '0\r\n\r\n'
+
+const chunk = (text: string) => `${text.length.toString(16)}\r\n${text}\r\n`
+
+/** Its period is a prime, so a misplaced part shows. */
+const bodyOf = (bytes: number) => Buffer.alloc(bytes, `${'0123456789'.repeat(25)}x`).toString()
+
+const responded = (client: RawClient, pattern: RegExp) =>
+  until(() => pattern.test(client.received), `${pattern}`)
+
+/** A write that settles would block its scope for an hour. */
+async function start(t: TestContext, overrides: Overrides = {}, onHead?: (seen: Seen) => void) {
+  const api = await startUpstream(t, undefined, onHead && { onHead })
+  const sent: Outgoing[] = []
+  const forwarder = (settings: ForwardSettings) => {
+    const real = createForwarder(settings)
+    const send = (outgoing: Outgoing) => {
+      sent.push(outgoing)
+      return real.send(outgoing)
+    }
+    return { ...real, send }
+  }
+  const proxy = await startProxy(
+    t,
+    api.url,
+    {
+      clientTimeoutMs: 60_000,
+      ...overrides,
+      upstream: { responseTimeoutMs: 60_000, ...overrides.upstream },
+      fence: {
+        bufferBytes: 32 * MB,
+        settleMs: 3_600_000,
+        takeoverTimeoutMs: 60_000,
+        ...overrides.fence,
+      },
+    },
+    { forwarder },
+  )
+  /** Sends the beginning of a request, and waits until the proxy has read it. */
+  const begin = async (text: string) => {
+    const client = await connect(t, proxy.port)
+    const index = sent.length
+    client.send(text)
+    await until(() => sent[index]?.req.socket.bytesRead === text.length)
+    return client
+  }
+  const assertNoWait = async () => {
+    await until(async () => (await proxy.metric('fencing_in_flight')) === 0)
+    assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
+    assert.equal((await write(proxy.port, 42)).status, 200)
+  }
+  const tokens = () => api.seen.map(({ headers }) => headers['fencing-token'])
+  return { api, proxy, sent, begin, assertNoWait, tokens }
+}
+
+const HALF = bodyOf(2 * MB)
+const HALVES = {
+  'with a length': head(41, `Content-Length: ${4 * MB}`) + HALF,
+  chunked: head(41, CHUNKED) + chunk(HALF),
+}
+
+for (const [name, half] of Object.entries(HALVES)) {
+  describe(`half of a 4 MB upload (${name}) leaves no fragment and no wait`, () => {
+    for (const end of ['destroy', 'resetAndDestroy'] as const) {
+      test(`if its worker dies (${end})`, async (t) => {
+        const { begin, assertNoWait, tokens } = await start(t)
+        const client = await begin(half)
+        client.socket[end]()
+        await assertNoWait()
+        assert.deepEqual(tokens(), ['42'])
+      })
+    }
+
+    test('if its worker is overtaken, even with onTakeover: finish', async (t) => {
+      const routes = [{ ...ROUTE, onTakeover: 'finish' } as const]
+      const { proxy, begin, tokens } = await start(t, { routes })
+      const client = await begin(half)
+      assert.equal((await write(proxy.port, 42)).status, 200)
+      await responded(client, /^HTTP\/1.1 409[^]*Fencing-Result: superseded/)
+      assert.deepEqual(tokens(), ['42'])
+    })
+
+    test('if its worker stalls', async (t) => {
+      const { proxy, assertNoWait, tokens } = await start(t, { clientTimeoutMs: 1_000 })
+      const client = await connect(t, proxy.port)
+      client.send(half)
+      await responded(client, /^HTTP\/1.1 408[^]*Fencing-Result: incomplete/)
+      await assertNoWait()
+      assert.deepEqual(tokens(), ['42'])
+    })
+
+    test('if the proxy stops', async (t) => {
+      const { proxy, begin, tokens } = await start(t, { shutdownTimeoutMs: 50 })
+      await begin(half)
+      assert.deepEqual(await proxy.close(), { clean: true })
+      assert.deepEqual(tokens(), [])
+    })
+  })
+}
+
+test('bodies in memory, in a file and past the limit arrive unchanged, and leave no file', async (t) => {
+  const { api, proxy } = await start(t, { fence: { bufferBytes: 3 * MB } })
+  const agent = new http.Agent({ keepAlive: true })
+  t.after(() => agent.destroy())
+  for (const bytes of [0, 1, 16_385, 2 ** 20, 2 ** 20 + 1, 3 * MB, 3 * MB + 1, 5 * MB]) {
+    for (const coding of [undefined, 'chunked']) {
+      const body = bodyOf(bytes)
+      const headers = coding === undefined ? {} : { 'Transfer-Encoding': coding }
+      assert.equal((await write(proxy.port, 41, { body, headers, agent })).status, 200)
+      const seen = api.seen.at(-1)
+      assert.ok(seen?.body === body, `${bytes} bytes, ${coding}`)
+      assert.equal(seen.headers['transfer-encoding'], coding)
+    }
+  }
+  assert.ok(!readdirSync(proxy.config.data).some((name) => name.startsWith('buffer')))
+})
+
+test('a chunked body streams from the byte with which it outgrows the limit', async (t) => {
+  const { api, proxy, begin } = await start(t, { fence: { bufferBytes: 2 * MB, settleMs: 1 } })
+  const client = await begin(HALVES.chunked)
+  assert.equal((await write(proxy.port, 41)).status, 200)
+  assert.equal(api.seen.length, 1)
+  client.send(chunk('!'))
+  await until(() => api.seen[1]?.body === `${HALF}!`)
+  assert.equal((await write(proxy.port, 42)).status, 200)
+  assert.equal(api.seen[1]?.complete, false)
+  assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'overtaken' }), 1)
+})
+
+const STREAMED: Record<string, [Overrides, string]> = {
+  'a length past the limit': [{ fence: { bufferBytes: 19_999 } }, head(41)],
+  'a route with buffer: 0': [{ routes: [{ ...ROUTE, buffer: 0 }] }, head(41)],
+  'an observed write': [{ routes: [{ ...ROUTE, mode: 'observe' }] }, head(41)],
+  'a passed write': [{ routes: [{ ...ROUTE, mode: 'pass' }] }, head(41)],
+  'a write without a token': [
+    { routes: [{ ...ROUTE, missingToken: 'pass' }] },
+    head(41).replace('Fencing-Token', 'Other'),
+  ],
+  'a read': [{}, head(41).replace('PUT', 'GET')],
+}
+
+for (const [name, [overrides, text]] of Object.entries(STREAMED)) {
+  test(`${name} streams`, async (t) => {
+    const { api, begin } = await start(t, { ...overrides, shutdownTimeoutMs: 0 })
+    await begin(text.replace(/\r\n$/, 'Content-Length: 20000\r\n\r\nbegun'))
+    await until(() => api.seen[0]?.body === 'begun')
+  })
+}
+
+test('a stale write gets no 100, and the owner gets one before the API sees anything', async (t) => {
+  const { api, proxy, begin } = await start(t)
+  const expect = ['Expect: 100-continue', CHUNKED]
+  const owner = await begin(head(42, ...expect))
+  await responded(owner, /^HTTP\/1.1 100/)
+  const stale = await connect(t, proxy.port)
+  stale.send(head(41, ...expect))
+  await responded(stale, /^HTTP\/1.1 409/)
+  assert.equal(api.connections, 0)
+
+  owner.send(`${chunk('a')}0\r\nX-Late: 1\r\n\r\n${head(42, CHUNKED)}${chunk('b')}${LAST_CHUNK}`)
+  await responded(owner, /done[^]*done/)
+  assert.deepEqual(
+    api.seen.map(({ body, req }) => [body, req.rawTrailers]),
+    [
+      ['a', []],
+      ['b', []],
+    ],
+  )
+})
+
+test('a client that half-closes after its body gets its response', async (t) => {
+  const { proxy } = await start(t)
+  assert.equal((await write(proxy.port, 41)).status, 200)
+  const client = await connect(t, proxy.port)
+  client.socket.end(HALVES['with a length'] + HALF)
+  await responded(client, /^HTTP\/1.1 200/)
+})
+
+describe('a buffered write that the API has begun to receive', () => {
+  const body = bodyOf(24 * MB)
+
+  /** The body is larger than the kernel's buffers, and the API does not read it yet. */
+  async function beginSending(t: TestContext, overrides: Overrides = {}) {
+    const started = await start(t, overrides, ({ req }) => {
+      if (req.headers['fencing-token'] === '41') req.pause()
+    })
+    const client = await started.begin(head(41, `Content-Length: ${body.length}`) + body)
+    await until(() => started.api.seen.length === 1)
+    const [[seen], [outgoing]] = [started.api.seen, started.sent]
+    assert.ok(seen !== undefined && outgoing?.upload instanceof BufferedUpload)
+    assert.ok(!outgoing.upload.readableEnded)
+    return { ...started, client, seen, outgoing }
+  }
+
+  test('ends although its client disconnects', async (t) => {
+    const { client, seen, outgoing, assertNoWait } = await beginSending(t)
+    client.socket.resetAndDestroy()
+    await until(() => outgoing.res.closed)
+    seen.req.resume()
+    await assertNoWait()
+    assert.ok(seen.complete && seen.body === body)
+  })
+
+  test('ends before a newer write begins', async (t) => {
+    const { proxy, client, seen, tokens } = await beginSending(t)
+    const newer = write(proxy.port, 42)
+    await until(() => proxy.events('takeover').some(({ to }) => to === '42'))
+    assert.deepEqual(tokens(), ['41'])
+    seen.req.resume()
+    assert.equal((await newer).status, 200)
+    assert.ok(seen.complete && seen.body === body)
+    await responded(client, /^HTTP\/1.1 200/)
+  })
+
+  test('settles if the API dies', async (t) => {
+    const { proxy, client, seen } = await beginSending(t)
+    seen.req.socket.resetAndDestroy()
+    await responded(client, /Fencing-Result: unknown/)
+    assert.equal(await proxy.metric('fencing_settling_scopes'), 1)
+  })
+})
+
+test('an upload that is buffered holds no upstream connection', async (t) => {
+  const { proxy, begin } = await start(t, { upstream: { maxConnections: 1 }, shutdownTimeoutMs: 0 })
+  await begin(HALVES.chunked)
+  assert.equal((await write(proxy.port, 1, { path: '/jobs/18/state' })).status, 200)
+})
+
+test('a complete body is not sent if it is overtaken while it waits for a connection', async (t) => {
+  const held: http.ServerResponse[] = []
+  const api = http.createServer((req, res) => {
+    if (held.push(res) > 1) req.resume().on('end', () => res.end(req.headers['fencing-token']))
+  })
+  t.after(() => api.close().closeAllConnections())
+  const proxy = await startProxy(t, `http://127.0.0.1:${await listenOn(api)}`, {
+    upstream: { maxConnections: 1, responseTimeoutMs: 60_000 },
+    fence: { bufferBytes: MB },
+  })
+  const other = write(proxy.port, 1, { path: '/jobs/18/state' })
+  await until(() => held.length === 1)
+  const older = write(proxy.port, 41, { headers: { 'Transfer-Encoding': 'chunked' } })
+  await until(async () => (await proxy.metric('fencing_in_flight')) === 2)
+  const newer = write(proxy.port, 42)
+  assert.equal((await older).headers['fencing-result'], 'superseded')
+  held[0]?.end()
+  await other
+  assert.equal((await newer).body, '42')
+  assert.equal(held.length, 2)
+})
+
+test('an interrupted upload does not spend the token of a repeat: once route', async (t) => {
+  const { proxy, begin } = await start(t, { routes: [{ ...ROUTE, repeat: 'once' }] })
+  const client = await begin(HALVES.chunked)
+  client.socket.destroy()
+  await until(async () => (await proxy.metric('fencing_requests_total', { result: 'left' })) === 1)
+  assert.equal((await write(proxy.port, 41)).status, 200)
+})
+
+test('without a usable data directory, a large body gets 503 with the cause, and a small one passes', async (t) => {
+  const { proxy, tokens, assertNoWait } = await start(t, { data: `${process.execPath}/data` })
+  const refused = await write(proxy.port, 41, { body: bodyOf(1.1 * MB) })
+  assert.equal(refused.status, 503)
+  assert.equal(refused.headers['fencing-result'], 'busy')
+  assert.match(String(problem(refused)['detail']), /data directory reports ENOTDIR\. Nothing was/)
+  assert.deepEqual(tokens(), [])
+  assert.equal((await write(proxy.port, 41, { body: bodyOf(MB / 2) })).status, 200)
+  await assertNoWait()
+})

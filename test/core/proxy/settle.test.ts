@@ -1,0 +1,276 @@
+import assert from 'node:assert/strict'
+import { describe, test, type TestContext } from 'node:test'
+import type { Overview, ScopeView } from '../../../src/diagnostics/views.ts'
+import { summaryOf } from '../../diagnostics/diagnosis/concluded.ts'
+import {
+  ROUTE,
+  connect,
+  head,
+  request,
+  startRawUpstream,
+  startUpstream,
+  startProxy,
+  temporaryFolder,
+  until,
+  write,
+  type Overrides,
+  type TestProxy,
+} from '../../support/harness.ts'
+import { acquire, isProblem, leased, release } from '../lease/asks.ts'
+
+const HOUR_MS = 3_600_000
+
+/** Newer owners give up quickly, so a 503 shows that they had to wait. */
+const LONG = { settleMs: HOUR_MS, takeoverTimeoutMs: 50 }
+
+/** The upstream responds with the status at the end of the path, or with 200. */
+async function start(t: TestContext, overrides: Overrides, folder?: string) {
+  const upstream = await startUpstream(t, ({ url, res }) => {
+    if (url.endsWith('/reset')) res.destroy()
+    else if (!url.endsWith('/held'))
+      res.writeHead(Number(/\d{3}$/.exec(url)?.[0] ?? 200)).end('text')
+  })
+  return { ...(await startProxy(t, upstream.url, overrides, {}, folder)), upstream }
+}
+
+async function resultOf({ port }: TestProxy, token: number, path = '/jobs/17/state') {
+  return (await write(port, token, { path })).headers['fencing-result']
+}
+
+async function settlingMinutes({ adminPort }: TestProxy, scope: string): Promise<number> {
+  const { body } = await request(adminPort, { path: `/scopes/${encodeURIComponent(scope)}` })
+  const { settlingUntil } = JSON.parse(body) as ScopeView
+  return settlingUntil === null ? 0 : Math.round((Date.parse(settlingUntil) - Date.now()) / 60_000)
+}
+
+describe('settleAfter', () => {
+  for (const status of [202, 502, 504]) {
+    test(`a ${status} reaches the client, the owner goes on, and a newer owner waits`, async (t) => {
+      const proxy = await start(t, { fence: LONG })
+      const response = await write(proxy.port, 41, { path: `/jobs/17/${status}` })
+      assert.deepEqual(
+        [response.status, response.body, response.headers['fencing-result']],
+        [status, 'text', 'accepted'],
+      )
+      assert.equal(await resultOf(proxy, 41), 'accepted')
+      assert.equal(await resultOf(proxy, 42), 'busy')
+      assert.equal(proxy.upstream.seen.length, 2)
+    })
+  }
+
+  test('a lease is not granted while the last holder’s 202 settles', async (t) => {
+    const { port } = await start(t, { fence: LONG, leases: {} })
+    const { lease, token } = await leased(port, { scope: '/jobs/17' })
+    await write(port, token, { path: '/jobs/17/202' })
+    await release(port, lease)
+    isProblem(await acquire(port, { scope: '/jobs/17' }), 503, 'lease-busy')
+  })
+
+  test('a route overrides the statuses and the time', async (t) => {
+    const routes = [
+      { ...ROUTE, path: '/final/{job}/**', settleAfter: [] },
+      { ...ROUTE, path: '/queue/{job}/**', settleAfter: [200], settle: 2 * HOUR_MS },
+      ROUTE,
+    ]
+    const proxy = await start(t, { fence: LONG, routes })
+    const minutes = []
+    for (const path of [
+      '/final/1/202',
+      '/queue/2/200',
+      '/queue/3/202',
+      '/jobs/4/500',
+      '/jobs/5/202',
+      '/jobs/2/202',
+    ]) {
+      await resultOf(proxy, 41, path)
+      minutes.push(await settlingMinutes(proxy, `/jobs/${path.split('/')[2] ?? ''}`))
+    }
+    assert.deepEqual(minutes, [0, 120, 0, 0, 60, 120])
+  })
+
+  test('a reload changes the settle time of a write that is in progress', async (t) => {
+    const proxy = await start(t, {})
+    const held = resultOf(proxy, 41, '/jobs/17/held')
+    await until(() => proxy.upstream.seen.length === 1)
+    await proxy.running.reload({ ...proxy.config, routes: [{ ...ROUTE, settle: HOUR_MS }] })
+    proxy.upstream.seen[0]?.res.writeHead(504).end()
+    await held
+    assert.equal(await settlingMinutes(proxy, '/jobs/17'), 60)
+  })
+})
+
+/** Whether a write settles if the upstream sends `response` at its first byte, and closes. */
+async function settles(
+  t: TestContext,
+  response: string,
+  length: number,
+  settleAfter = [202, 502, 504],
+) {
+  const { url } = await startRawUpstream(t, (socket) =>
+    socket.once('data', () => socket.end(response)),
+  )
+  const proxy = await startProxy(t, url, { fence: { ...LONG, settleAfter } })
+  const client = await connect(t, proxy.port)
+  client.send(`${head(41, `Content-Length: ${length}`, 'Connection: close')}x`)
+  await until(() => client.ended || client.closed)
+  return (await settlingMinutes(proxy, '/jobs/17')) > 0
+}
+
+describe('an early response', () => {
+  const CHALLENGE = 'WWW-Authenticate: Basic\r\n'
+  for (const [name, status, lines, expected, settleAfter] of [
+    ['a 401 with a challenge', 401, `${CHALLENGE}Content-Length: 0`, false],
+    ['a 401 with a challenge that ends with its connection', 401, 'www-authenticate: Basic', false],
+    ['a 401 without a challenge', 401, 'Content-Length: 0', true],
+    ['a truncated 401', 401, `${CHALLENGE}Content-Length: 1`, true],
+    ['a 401 in settleAfter', 401, `${CHALLENGE}Content-Length: 0`, true, [401]],
+    ['a 403 with a challenge', 403, `${CHALLENGE}Content-Length: 0`, true],
+  ] as [string, number, string, boolean, number[]?][]) {
+    test(`${name} ${expected ? 'settles' : 'ends the write'}`, async (t) => {
+      const response = `HTTP/1.1 ${status} No\r\n${lines}\r\n\r\n`
+      assert.equal(await settles(t, response, 100_000, settleAfter), expected)
+    })
+  }
+})
+
+describe('grpc-status', () => {
+  const inHeader = (code: string, status = 200) =>
+    `HTTP/1.1 ${status} OK\r\nGrpc-Status: ${code}\r\nContent-Length: 0\r\n\r\n`
+  const inTrailer = (code: string) =>
+    `HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\ngrpc-status: ${code}\r\n\r\n`
+  for (const [name, response, expected, settleAfter] of [
+    ['4 in a header', inHeader('4'), true],
+    ['14 in the header of a 503', inHeader('14 ', 503), true],
+    ['4 in a trailer', inTrailer('4'), true],
+    [
+      '14 in a trailer, after 0 in a header',
+      inTrailer('14').replace('\r\n', '\r\ngrpc-status: 0\r\n'),
+      true,
+    ],
+    ['0', inTrailer('0'), false],
+    ['5', inHeader('5'), false],
+    ['4 where a 504 is final', inHeader('4'), false, [502]],
+  ] as [string, string, boolean, number[]?][]) {
+    test(`${name} ${expected ? 'settles' : 'ends the write'}`, async (t) => {
+      assert.equal(await settles(t, response, 1, settleAfter), expected)
+    })
+  }
+})
+
+describe('without a configured settle', () => {
+  const overrides = {
+    fence: { settleMs: 60_000, isSettleConfigured: false },
+    upstream: { responseTimeoutMs: HOUR_MS },
+  }
+
+  test('an unknown outcome, a 502 and a 504 settle for responseTimeout, and a 202 does not', async (t) => {
+    const proxy = await start(t, overrides)
+    const minutes = []
+    for (const end of ['reset', '502', '504', '202']) {
+      await resultOf(proxy, 41, `/jobs/${end}/${end}`)
+      minutes.push(await settlingMinutes(proxy, `/jobs/${end}`))
+    }
+    assert.deepEqual(minutes, [60, 60, 60, 1])
+  })
+
+  test('the first 202 or 504 of a route is logged, unless the route says how to treat it', async (t) => {
+    const routes = [
+      { ...ROUTE, path: '/final/{job}/**', settleAfter: [] },
+      { ...ROUTE, path: '/queue/{job}/**', settle: HOUR_MS },
+      ROUTE,
+    ]
+    const proxy = await start(t, { ...overrides, routes })
+    for (const top of ['final', 'queue', 'jobs', 'jobs'])
+      for (const status of [202, 504]) await resultOf(proxy, 1, `/${top}/1/${status}`)
+    assert.deepEqual(
+      proxy.events('settle_not_configured').map(({ route }) => route),
+      [ROUTE.path, ROUTE.path],
+    )
+  })
+})
+
+describe('a clean stop during a long settle', () => {
+  test('is recorded, and holds up only newer owners of that scope, over two restarts', async (t) => {
+    const folder = await temporaryFolder(t)
+    const first = await start(t, { fence: LONG, shutdownTimeoutMs: HOUR_MS }, folder)
+    await resultOf(first, 41, '/jobs/17/504')
+    await resultOf(first, 41, '/jobs/18/200')
+    assert.deepEqual(await first.close(), { clean: true })
+    const fence = { settleMs: 0, takeoverTimeoutMs: 50 }
+    await (await start(t, { fence }, folder)).close()
+
+    const third = await start(t, { fence }, folder)
+    assert.equal(await resultOf(third, 42, '/jobs/18/200'), 'accepted')
+    assert.equal(await resultOf(third, 41), 'accepted')
+    assert.equal(await resultOf(third, 42), 'busy')
+    assert.equal(third.events('settle_resumed').length, 1)
+    assert.deepEqual(third.events('unclean_start'), [])
+  })
+
+  test('leaves only the remaining time, not the longest settle of any route', async (t) => {
+    const folder = await temporaryFolder(t)
+    const routes = [
+      { ...ROUTE, settle: 1_000 },
+      { ...ROUTE, path: '/queue/{job}', settle: HOUR_MS },
+    ]
+    const first = await start(t, { routes, shutdownTimeoutMs: 0 }, folder)
+    const sentAt = performance.now()
+    await resultOf(first, 41, '/jobs/17/202')
+    await first.close()
+    assert.equal(await resultOf(await start(t, { routes }, folder), 42), 'accepted')
+    assert.ok(performance.now() - sentAt >= 1_000)
+  })
+
+  test('leaves the longest remaining time, not that of the last write', async (t) => {
+    const folder = await temporaryFolder(t)
+    const overrides = {
+      fence: LONG,
+      routes: [ROUTE, { ...ROUTE, path: '/quick/{job}/**', settle: 1 }],
+    }
+    const first = await start(t, overrides, folder)
+    await resultOf(first, 41, '/jobs/17/202')
+    await resultOf(first, 41, '/quick/18/202')
+    assert.deepEqual(await first.close(), { clean: true })
+    assert.equal(await resultOf(await start(t, overrides, folder), 42), 'busy')
+  })
+
+  test('does not make the owner wait for a predecessor whose write has ended', async (t) => {
+    const folder = await temporaryFolder(t)
+    const first = await start(t, { fence: LONG }, folder)
+    const held = resultOf(first, 41, '/jobs/17/held')
+    await until(() => first.upstream.seen.length === 1)
+    assert.equal(await resultOf(first, 42), 'busy')
+    first.upstream.seen[0]?.res.end()
+    await held
+    await resultOf(first, 42, '/jobs/17/202')
+    await first.close()
+    assert.equal(await resultOf(await start(t, { fence: LONG }, folder), 42), 'accepted')
+  })
+
+  test('refuses a write that waits for it', async (t) => {
+    const fence = { settleMs: HOUR_MS, takeoverTimeoutMs: HOUR_MS }
+    const proxy = await start(t, { fence, shutdownTimeoutMs: HOUR_MS })
+    await resultOf(proxy, 41, '/jobs/17/504')
+    const waiting = resultOf(proxy, 42)
+    await until(() => proxy.events('takeover').length === 1)
+    assert.deepEqual(await proxy.close(), { clean: true })
+    assert.equal(await waiting, 'unavailable')
+  })
+})
+
+test('writes that take longer than settle show in the log, the metric and the page', async (t) => {
+  const routes = [{ ...ROUTE, path: '/slow/{job}', settle: 0 }, ROUTE]
+  const proxy = await start(t, { fence: LONG, routes })
+  const summary = async () =>
+    summaryOf(JSON.parse((await request(proxy.adminPort, { path: '/overview' })).body) as Overview)
+  await resultOf(proxy, 41)
+  assert.equal((await summary()).title, 'All is well.')
+
+  for (let i = 0; i < 20; i++) await resultOf(proxy, 41, '/slow/1')
+  assert.equal(await proxy.metric('fencing_settle_exceeded_total'), 20)
+  const lines = proxy.events('settle_too_short')
+  assert.equal(lines[0]?.['route'], '/slow/{job}')
+  assert.ok(lines.length < 20)
+  await until(async () => (await summary()).title === 'The settle time is too short.')
+  assert.match((await summary()).text, /PUT \/slow\/1 .* took [\d.]+ m?s, .* but settle is 0s/)
+})

@@ -1,0 +1,115 @@
+/** Buffered uploads and their disk. The tests push each body into its request. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { createServer, IncomingMessage } from 'node:http'
+import { Socket, type AddressInfo } from 'node:net'
+import { buffer as readAll } from 'node:stream/consumers'
+import { test } from 'node:test'
+import { BufferedUpload, withBuffer } from '../../../../src/core/proxy/upstream/buffered-upload.ts'
+import {
+  ALL_MEMORY_BYTES,
+  MEMORY_BYTES,
+  SpoolSpace,
+} from '../../../../src/core/proxy/upstream/spool.ts'
+import { ReadAhead, Upload, uploadOf } from '../../../../src/core/proxy/upstream/upload.ts'
+import {
+  ROUTE,
+  configFor,
+  connect,
+  gate,
+  head,
+  temporaryFolder,
+  until,
+} from '../../../support/harness.ts'
+
+/** The size of Node's socket reads. */
+const READ_BYTES = 64 * 1024
+
+/** Begins to receive a body on a route with a buffer of 128 MB. Another route has `otherBuffer`. */
+function begin(space: SpoolSpace, bytes: number, otherBuffer = 0) {
+  const req = new IncomingMessage(new Socket())
+  const source = new Upload(req, new ReadAhead())
+  const routes = [128e6, otherBuffer].map((buffer) => ({ ...ROUTE, buffer }))
+  const config = configFor('http://api', space.folder, { routes })
+  const request = { upload: source, framing: { kind: 'length', bytes } } as const
+  const upload = withBuffer(request, 128e6, space, config)
+  assert.ok(upload instanceof BufferedUpload)
+  /** Resolves to how many bytes are ready to send. */
+  const collected = new Promise<number>((resolve, reject) => {
+    upload.collect({
+      collecting: () => undefined,
+      collected: () => resolve(upload.readableLength),
+      bufferFailed: reject,
+    })
+  })
+  return { req, source, upload, collected }
+}
+
+test('a body in a file asks for a connection only when its first bytes are read back', async (t) => {
+  const { req, upload, collected } = begin(new SpoolSpace(await temporaryFolder(t)), 2e6)
+  for (const part of [Buffer.alloc(2e6, 'abc'), null]) req.push(part)
+  assert.ok((await collected) > 0)
+  assert.ok((await readAll(upload)).equals(Buffer.alloc(2e6, 'abc')))
+})
+
+test("a large file on another route counts against the total of that route's buffer", async (t) => {
+  const space = new SpoolSpace(await temporaryFolder(t))
+  space.fileBytes = 2.2e9
+  const [allowed, refused] = [begin(space, 2e6, 3e9), begin(space, 2e6)]
+  for (const part of [Buffer.alloc(2e6), null]) refused.req.push(part)
+  await assert.rejects(refused.collected, /use all the space/)
+  for (const part of [Buffer.alloc(2e6), null]) allowed.req.push(part)
+  await allowed.collected
+  allowed.upload.destroy()
+})
+
+test('seventeen uploads that announce 128 MB count only with what they have sent', async (t) => {
+  const space = new SpoolSpace(await temporaryFolder(t))
+  const slow = Array.from({ length: 17 }, () => begin(space, 128e6))
+  for (const { req } of slow) req.push(Buffer.alloc(MEMORY_BYTES + 1))
+  await until(() => space.fileBytes === 17 * (MEMORY_BYTES + 1))
+  for (const { upload } of slow) upload.destroy()
+})
+
+test('while memory is short, a body that waits for the disk holds one read of its client', async (t) => {
+  const space = new SpoolSpace(await temporaryFolder(t))
+  space.memoryBytes = ALL_MEMORY_BYTES
+  const disk = gate()
+  void space.enqueue(() => disk.promise)
+  // The first read also has the head.
+  const reads = [READ_BYTES - 100, READ_BYTES, READ_BYTES, READ_BYTES]
+  const bytes = 4 * READ_BYTES - 100
+  const { req, source, upload, collected } = begin(space, bytes)
+  for (const length of reads) req.push(Buffer.alloc(length, 'a'))
+  req.push(null)
+  await until(() => upload.stall !== undefined)
+  assert.equal(space.memoryBytes - ALL_MEMORY_BYTES + source.readableLength, reads[0])
+  disk.open()
+  await collected
+  assert.ok((await readAll(upload)).equals(Buffer.alloc(bytes, 'a')))
+})
+
+test('a waiting upload reads nothing ahead once others have used up the total', () => {
+  const ahead = new ReadAhead()
+  ahead.bytes = Infinity
+  const req = new IncomingMessage(new Socket())
+  new Upload(req, ahead).waits = true
+  assert.equal(req.readableFlowing, null)
+})
+
+test('a short waiting upload is still read then, so that its disconnect is noticed', async (t) => {
+  const ahead = new ReadAhead()
+  ahead.bytes = Infinity
+  const server = createServer().listen(0, '127.0.0.1')
+  t.after(() => server.close().closeAllConnections())
+  await once(server, 'listening')
+  const client = await connect(t, (server.address() as AddressInfo).port)
+  client.send(head(41, 'Content-Length: 100000') + 'x'.repeat(17_000))
+  const [req] = (await once(server, 'request')) as [IncomingMessage]
+  const upload = uploadOf(req, { kind: 'length', bytes: 100_000 }, ahead)
+  assert.ok(upload !== undefined)
+  upload.waits = true
+  await until(() => upload.readableLength > 0, 'the first bytes', 10_000)
+  client.socket.end('x'.repeat(83_000))
+  await until(() => req.socket.readableEnded, 'the disconnect', 10_000)
+})

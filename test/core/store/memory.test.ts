@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import type { Commit, Committed, Refused } from '../../../src/core/store/store.ts'
+import { MemoryStore } from './memory.ts'
+import { storeContract } from './contract.ts'
+import { holdsInRaces } from '../../stores/race.ts'
+
+storeContract('in memory', () => {
+  const store = new MemoryStore()
+  return () => store
+})
+
+/** Tells something else than what it has done. */
+class Liar extends MemoryStore {
+  readonly #tell: (response: Committed, commit: Commit) => Partial<Committed>
+
+  constructor(tell: (response: Committed, commit: Commit) => Partial<Committed>) {
+    super()
+    this.#tell = tell
+  }
+
+  override async commit(commit: Commit): Promise<Committed | Refused> {
+    const response = await super.commit(commit)
+    return response.refused === undefined
+      ? { ...response, ...this.#tell(response, commit) }
+      : response
+  }
+}
+
+describe('the race of sessions finds a store', () => {
+  const finds = (fault: string, store: MemoryStore, message: RegExp) =>
+    test(fault, async () => {
+      await assert.rejects(holdsInRaces([store, store, store]), ({ cause }: Error) =>
+        message.test(String(cause)),
+      )
+    })
+
+  void finds(
+    'that overlooks older owners',
+    new Liar(({ raised }) => ({ raised: raised.map((each) => ({ ...each, older: false })) })),
+    /nobody older than/,
+  )
+  void finds('that tells nobody who is wanted', new Liar(() => ({ wanted: [] })), /waits for/)
+  void finds(
+    'that lets a token be spent twice',
+    new Liar(({ raised }) => ({ raised: raised.map((each) => ({ ...each, spent: false })) })),
+    /spent twice/,
+  )
+  void finds(
+    'whose takeovers do not know the mark before them',
+    new Liar(({ raised }) => ({ raised: raised.map((each) => ({ ...each, from: undefined })) })),
+    /the mark before/,
+  )
+})

@@ -1,0 +1,47 @@
+/** Overviews for fixtures, with the findings that the proxy would draw from them. */
+import assert from 'node:assert/strict'
+import { groupScopes } from '../../../src/diagnostics/diagnosis/summary.ts'
+import { conclude } from '../../../src/diagnostics/findings/conclude.ts'
+import { createRouteTable } from '../../../src/diagnostics/findings/route-table.ts'
+import { describeStatus } from '../../../src/diagnostics/status/status.ts'
+import type { Overview } from '../../../src/diagnostics/views.ts'
+import { loadConfig } from '../../../src/config/config.ts'
+import { Routes } from '../../../src/core/routing/route.ts'
+import { createRouteRecord } from '../../../src/diagnostics/records/route-record.ts'
+import type { Records } from '../../../src/diagnostics/records/types.ts'
+
+const ROUTE = '/jobs/{job}/**'
+
+const loaded = loadConfig({ env: {}, flags: { upstream: 'http://127.0.0.1:9000', scope: [ROUTE] } })
+assert.ok(loaded.ok)
+const { config } = loaded
+const routes = new Routes({ routes: config.routes, tokenHeader: 'fencing-token' })
+
+/** One route, on which 5,000 writes have succeeded in the last hour. */
+function healthyRecords(now: number): Records {
+  const since = now - 3_600_000
+  const record = createRouteRecord({ route: ROUTE, isPass: false }, 'enforce', '', since)
+  return {
+    since,
+    upstream: config.upstream.url,
+    digest: '',
+    routes: [{ ...record, results: { accepted: 5_000 }, fenced: 5_000, lastFencedAt: now }],
+    unreachable: undefined,
+    leases: { lastValidAt: now, refusals: undefined, senders: [] },
+    lostMarks: undefined,
+  }
+}
+
+export function concluded(overview: Omit<Overview, 'findings' | 'routes'>): Overview {
+  const { busy, replicas, settings, trouble } = overview
+  const now = Date.parse(overview.now)
+  const reports = [{ records: healthyRecords(now), modes: '', storeTrouble: trouble }]
+  const evidence = { now, config, routes, reports, replicas, busy, settings, settlingMs: 0 }
+  return { ...overview, findings: conclude(evidence), routes: createRouteTable(evidence) }
+}
+
+/** What the page shows first, and its lists of scopes. */
+export function summaryOf(overview: Overview) {
+  const { headline, problems } = describeStatus(overview)
+  return { ...headline, problems, groups: groupScopes(overview) }
+}

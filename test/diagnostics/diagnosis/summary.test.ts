@@ -1,0 +1,202 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { diagnosisOf } from '../../../src/diagnostics/diagnosis/diagnosis.ts'
+import { plainText, zonedTime } from '../../../src/diagnostics/words.ts'
+import type { Overview, ScopeView } from '../../../src/diagnostics/views.ts'
+import { concluded, summaryOf } from './concluded.ts'
+import {
+  BLOCKED,
+  BLOCKED_WITHOUT_LEASES,
+  CALM,
+  INCIDENT,
+  LATE,
+  NOW,
+  QUIET,
+  SETTINGS,
+  SILENT,
+  clock,
+  entry,
+  iso,
+} from './fixtures.ts'
+
+const lines = (overview: Overview) => {
+  const { title, text, problems, groups } = summaryOf(concluded(overview))
+  const scopes = groups.flatMap(({ title, scopes }) => [
+    title,
+    ...scopes.map(({ name, text }) => `  ${name}: ${text}`),
+  ])
+  return [title, text, ...problems.map((problem) => problem.title), ...scopes]
+}
+
+const HEALTHY = `5,000 writes have passed the fence since ${zonedTime(NOW - 3_600_000, NOW)}. 1,204 scopes have a mark.`
+
+const ALLOWED =
+  "they wait for older writes or for a silent holder's lease. The wait is long, but the settings allow it, and it ends by itself."
+
+describe('the first thing to read', () => {
+  it('is the long waits, and then the short ones', () => {
+    assert.deepEqual(lines(INCIDENT), [
+      'New owners wait in two scopes.',
+      `In /jobs/204 and /jobs/17, ${ALLOWED}`,
+      'Long waits',
+      '  /jobs/17: worker-c has waited for 4 min 34 s',
+      '  /jobs/204: worker-x has been silent for 2 h',
+      'Continues automatically',
+      '  /jobs/202: worker-q, in 2 s',
+      'Late writes refused',
+      '  /jobs/88: worker-k, 4 times since 03:01',
+      '  /jobs/17: worker-a, at 03:02',
+    ])
+  })
+
+  it('is a wait that outlasts what the settings allow, and only that needs action', () => {
+    const unseen = { ...BLOCKED, writes: [] }
+    const renewed = { ...LATE, asking: [{ holder: 'worker-n', since: iso('03:00') }] }
+    const judge = (view: ScopeView, time: string) => {
+      const settings = { ...SETTINGS, longestWaitMs: 605_000 }
+      const { findings } = concluded({ ...CALM, settings, busy: [view], now: iso(time) })
+      const isOverdue = /longer than the settings allow/.test(
+        plainText(diagnosisOf(view, settings, clock(time)).verdict),
+      )
+      assert.equal(isOverdue, findings[0]?.kind === 'scopes_stuck')
+      return findings.map(({ severity, kind }) => `${severity} ${kind}`).join()
+    }
+    assert.equal(judge(BLOCKED, '03:15:40'), 'warning scopes_waiting')
+    assert.equal(judge(BLOCKED, '03:17:00'), 'action scopes_stuck')
+    assert.equal(judge(unseen, '03:18:00'), 'warning scopes_waiting')
+    assert.equal(judge(unseen, '03:19:00'), 'action scopes_stuck')
+    assert.equal(judge(renewed, '03:12:40'), '')
+    assert.equal(judge(renewed, '03:14:00'), 'action scopes_stuck')
+    // The time in the queue for the lease does not count.
+    const queued = { ...unseen, asking: [{ holder: 'worker-c', since: iso('01:00') }] }
+    assert.equal(judge(queued, '03:12:40'), 'warning scopes_waiting')
+    assert.deepEqual(lines({ ...CALM, busy: [BLOCKED], now: iso('03:17:00') }).slice(0, 3), [
+      'One scope is stuck.',
+      'New owners have waited for longer than the settings allow in /jobs/17.',
+      'Stuck',
+    ])
+  })
+
+  it('is not an owner who has long written, and waits for a moment at another replica', () => {
+    const wrote = entry('03:12:00', { event: 'write', token: '43' })
+    const { waits, history } = BLOCKED_WITHOUT_LEASES
+    const view = {
+      ...BLOCKED_WITHOUT_LEASES,
+      writes: [],
+      waits: waits.map((wait) => ({ ...wait, since: iso('03:12:39') })),
+      history: [wrote, ...history.filter(({ event }) => event !== 'barrier_timeout')],
+    }
+    assert.equal(lines({ ...CALM, busy: [view] })[0], 'All is well.')
+  })
+
+  it('is that all is well, if it is', () => {
+    assert.deepEqual(lines(CALM), [
+      'All is well.',
+      HEALTHY,
+      'Late writes refused',
+      '  /jobs/88: worker-k, 4 times since 03:01',
+      'New owners',
+      '  /jobs/1031: worker-d, since 03:10',
+      '  /jobs/17: worker-c, since 03:08',
+      '  /jobs/5: worker-m, since 02:59',
+    ])
+  })
+
+  it('is a failure of the fence itself, if there is one', () => {
+    const trouble = 'the store cannot commit: the disk is full'
+    assert.deepEqual(lines({ ...INCIDENT, trouble }).slice(0, 3), [
+      'Something is wrong with the fence.',
+      'The store cannot commit: the disk is full.',
+      'New owners wait in two scopes.',
+    ])
+    const replicas = [{ address: '10.0.0.8:8080', trouble: 'does not respond' }]
+    assert.deepEqual(lines({ ...CALM, replicas }).slice(0, 2), [
+      'A replica has not reported.',
+      'The replica 10.0.0.8:8080 does not respond. Its writes are missing here.',
+    ])
+  })
+
+  it('does not count those who wait in line, or a takeover of a few seconds, as stuck', () => {
+    const inLine = { ...LATE, asking: [{ holder: 'worker-n', since: iso('03:00') }] }
+    const since = iso('03:12:36')
+    const fresh = { ...BLOCKED, raisedAt: since, asking: [{ holder: 'worker-c', since }] }
+    assert.deepEqual(lines({ ...CALM, recent: [], busy: [inLine, fresh] }), [
+      'All is well.',
+      HEALTHY,
+      'Continues automatically',
+      '  /jobs/17: worker-c has waited for 4 s',
+      'Queued for a lease',
+      '  /jobs/88: worker-n, when worker-m is done',
+    ])
+  })
+
+  it('is an API that does not respond, even if nobody waits for that', () => {
+    const slow = {
+      ...BLOCKED,
+      mark: '42',
+      waiting: 0,
+      asking: [],
+      raisedBy: { holder: 'worker-b' },
+    }
+    assert.deepEqual(lines({ ...CALM, recent: [], busy: [slow] }), [
+      'Writes in one scope have no response yet.',
+      'The API has been silent for over 30 s in /jobs/17. Nobody has to wait for that.',
+      'No response yet',
+      '  /jobs/17: worker-b, for 6 min 20 s',
+    ])
+  })
+
+  it('lists a scope under each kind of write that it had', () => {
+    const write = { scope: '/jobs/88', remote: '10.1.4.9' }
+    const recent = [
+      entry('03:01:10', { ...write, event: 'stale_write', result: 'observed' }),
+      entry('03:01:09', { ...write, event: 'write_refused', result: 'missing' }),
+      entry('03:01:08', { ...write, event: 'write_refused', result: 'malformed' }),
+      entry('03:01:07', { ...write, event: 'unissued_write', result: 'observed' }),
+    ]
+    assert.deepEqual(lines({ ...CALM, recent }).slice(2), [
+      'Late writes let through',
+      '  /jobs/88: 10.1.4.9, at 03:01',
+      'Other writes refused',
+      '  /jobs/88: 10.1.4.9, without a token; 10.1.4.9, with a malformed token',
+      'Other writes that would be refused',
+      '  /jobs/88: 10.1.4.9, with a token that was not issued for this scope',
+    ])
+  })
+
+  it('is a scope that an operator has closed to its only owner', () => {
+    const late = entry('03:01:10', {
+      event: 'stale_write',
+      until: '03:12:38',
+      count: 900,
+      token: '7',
+      mark: '50',
+      remote: '10.1.4.9',
+    })
+    const closed = {
+      ...QUIET,
+      scope: '/jobs/5',
+      mark: '50',
+      raisedAt: iso('03:01:05'),
+      raisedBy: { by: 'alice' },
+      history: [late],
+    }
+    assert.deepEqual(lines({ ...CALM, leases: false, recent: [], busy: [closed] }), [
+      'Nobody can write to one scope.',
+      'In /jobs/5, an operator has locked out the last owner, which still uses its old token. There is no new owner yet.',
+      'Locked out manually',
+      '  /jobs/5: 10.1.4.9 still uses an old token',
+    ])
+    const next = entry('03:12:30', { event: 'write', token: '50', remote: '10.1.4.7' })
+    const taken = { ...closed, history: [next, late] }
+    assert.equal(lines({ ...CALM, recent: [], busy: [taken] })[0], 'All is well.')
+  })
+
+  it('does not say how many wait if it does not know', () => {
+    const busy = Array.from({ length: 100 }, (_, i) => ({ ...SILENT, scope: `/jobs/${i}` }))
+    assert.deepEqual(lines({ ...INCIDENT, busy }).slice(0, 2), [
+      'New owners wait in 100 or more scopes.',
+      `In /jobs/0, /jobs/1, /jobs/2 and others, ${ALLOWED}`,
+    ])
+  })
+})

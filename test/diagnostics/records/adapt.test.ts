@@ -1,0 +1,210 @@
+/** What the records forget when the settings change. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { forgetGroup } from '../../../src/diagnostics/records/adapt.ts'
+import {
+  MAX_PATHS_PER_SENDER,
+  MAX_SENDERS,
+} from '../../../src/diagnostics/records/refusal-table.ts'
+import { createRouteRecord } from '../../../src/diagnostics/records/route-record.ts'
+import { NO_ROUTE, type Records } from '../../../src/diagnostics/records/types.ts'
+import { after, asReleased, play, restart } from '../findings/story.ts'
+import { JOBS, NO_TOKEN, Recorded } from './recorded.ts'
+
+const OTHER_API = { upstream: 'http://127.0.0.1:2' }
+
+const countedOf = ({ routes }: Records) =>
+  routes[0]?.recent?.counted.map(({ result }) => result).join(' ')
+
+const unroutedOf = (it: Recorded) =>
+  it
+    .conclude()
+    .filter((finding) => finding.kind === 'writes_refused')
+    .find(({ route }) => route === NO_ROUTE)
+
+test('a new route ends the failures that it covers, and not those of the same time', () => {
+  const it = new Recorded()
+  for (let i = 0; i < 20; i++) {
+    it.record('PUT /v2/jobs/1', 'unmatched', 'refused')
+    it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
+  }
+  it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+  const refused = it.conclude().find((finding) => finding.kind === 'writes_refused')
+  assert.deepEqual([refused?.severity, refused?.count], ['action', 20])
+})
+
+test('a new route ends its failures, also if earlier writes to another path still have none', () => {
+  for (const [hours, expected] of [
+    [72, undefined],
+    [1, 40],
+  ] as const) {
+    const it = new Recorded()
+    for (let i = 0; i < 40; i++) it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
+    const until = new Date(it.now).toISOString()
+    it.now += hours * 3_600_000
+    for (let i = 0; i < 50; i++) {
+      it.record('PUT /v2/jobs/1/state', 'unmatched', 'refused')
+      it.record('PUT /v2/jobs/1/result', 'unmatched', 'refused')
+    }
+    it.record('PUT /wp-login.php', 'unmatched', 'refused', { headers: NO_TOKEN })
+    it.record('PUT /jobs/1', 'stale', 'refused')
+    it.recorder.follow()
+    it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+    const refused = unroutedOf(it)
+    assert.deepEqual([refused?.count, refused?.until], [expected, expected && until])
+  }
+})
+
+test('failures that are no longer listed keep their time when another path gets a route', () => {
+  const it = new Recorded()
+  const since = new Date(it.now + 1).toISOString()
+  for (let i = 0; i < 40; i++) it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
+  it.now += 9 * 24 * 3_600_000
+  for (let i = 0; i < 50; i++) it.record('PUT /v2/jobs/1', 'unmatched', 'refused')
+  it.recorder.follow()
+  it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+  assert.equal(unroutedOf(it), undefined)
+  it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
+  const refused = it.conclude().find((finding) => finding.kind === 'writes_refused')
+  assert.deepEqual([refused?.count, refused?.since], [41, since])
+})
+
+test('a new route ends its failures, also if they had too many paths to list', () => {
+  const it = new Recorded()
+  for (let i = 0; i < 2 * MAX_PATHS_PER_SENDER; i++)
+    it.record(`PUT /v2/jobs/job${i}`, 'unmatched', 'refused')
+  assert.equal(unroutedOf(it)?.severity, 'action')
+  it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+  assert.equal(unroutedOf(it), undefined)
+})
+
+test('the failures that a new route leaves have their own times, also if they are unlisted', () => {
+  for (const scanned of [0, MAX_PATHS_PER_SENDER]) {
+    const it = new Recorded()
+    const scan = (path: string) =>
+      it.record(`PUT ${path}`, 'unmatched', 'refused', { headers: NO_TOKEN })
+    for (let i = 0; i < scanned; i++) scan(`/page${i}`)
+    const since = new Date(it.now + 1).toISOString()
+    for (let i = 0; i < 12; i++) it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
+    if (scanned > 0) scan('/last')
+    const until = new Date(it.now).toISOString()
+    it.now += 3_600_000
+    for (let i = 0; i < 100; i++)
+      it.record('PUT /v2/jobs/1', 'unmatched', 'refused', { sender: '10.0.0.2' })
+    it.recorder.follow()
+    it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+    const refused = unroutedOf(it)
+    assert.deepEqual([refused?.count, refused?.since, refused?.until], [12, since, until])
+  }
+})
+
+test('a route for the last of the unlisted writes does not end the failures of the others', () => {
+  for (const [reason, routes] of [
+    ['unmatched', []],
+    ['unscoped', [{ path: '/**', declare: ['lock'] }]],
+  ] as const) {
+    const it = new Recorded({ routes: [{ path: JOBS }, ...routes] })
+    for (let i = 0; i < MAX_SENDERS; i++)
+      it.record('PUT /wp-login.php', reason, 'refused', { headers: NO_TOKEN, sender: `scan-${i}` })
+    it.now += 25 * 3_600_000
+    for (let i = 0; i < 40; i++) it.record('PUT /v3/jobs/1', reason, 'refused')
+    it.record('PUT /v2/jobs/1', reason, 'refused', { headers: NO_TOKEN })
+    it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }, ...routes] })
+    assert.ok(it.findings().includes('action writes_refused'), reason)
+  }
+})
+
+test('a reload or a restart forgets only the recent writes that the change may have corrected', () => {
+  for (const [file, expected] of [
+    [{}, '500 forbidden missing'],
+    [{ routes: [{ path: JOBS, settle: '1m' }, { path: '/files/{f}' }] }, '500 forbidden missing'],
+    [{ clients: [] }, '500 missing'],
+    [{ routes: [{ path: JOBS, mode: 'observe' }] }, ''],
+    [{ routes: [{ path: JOBS, scope: '/j/{job}' }] }, ''],
+    [OTHER_API, ''],
+  ] as const) {
+    const it = after('500, forbidden, missing')
+    assert.equal(countedOf(restart(it, file).recorder.read()), expected, JSON.stringify(file))
+    it.reload(file)
+    assert.equal(countedOf(it.recorder.read()), expected, JSON.stringify(file))
+  }
+})
+
+test('the failures after a change outlast the next reload', () => {
+  const routes = [{ path: JOBS, scope: '/j/{job}' }]
+  const it = after('missing')
+  it.reload({ routes })
+  play(it, '500').reload({ routes, fence: { settle: '1m' } })
+  assert.equal(countedOf(it.recorder.read()), '500')
+})
+
+test('an outage outlasts a reload that keeps the upstream', () => {
+  const it = after('unreachable')
+  it.reload({ observe: true })
+  assert.equal(it.recorder.read().unreachable?.count, 1)
+})
+
+test('new clients end the refusals in a row, and forget who was refused a lease', () => {
+  const it = after('forbidden')
+  it.recorder.recordRefusedLeaseRequest('forbidden', {
+    remote: 'a',
+    client: undefined,
+    traceId: undefined,
+  })
+  it.reload({ clients: [] })
+  const { routes, leases } = it.recorder.read()
+  assert.deepEqual([routes[0]?.refusals, leases.senders], [undefined, []])
+})
+
+test('the failures in the records of 0.3.0 end with another upstream or mode', () => {
+  for (const [file, expected] of [
+    [{ clients: [] }, '500 forbidden'],
+    [{ observe: true }, ''],
+    [OTHER_API, ''],
+  ] as const) {
+    const next = new Recorded(file)
+    next.recorder.restore(asReleased(after('500, forbidden')))
+    const records = next.recorder.read()
+    assert.equal(countedOf(records), expected)
+    const { failures, refusals } = records.routes[0] ?? assert.fail()
+    assert.equal(failures === undefined && refusals === undefined, expected === '')
+  }
+})
+
+test('a group is forgotten with no more writes than it has, and only with those of its time and reason', () => {
+  const writes = (result: string, since: number, until: number) => ({
+    result,
+    count: 2,
+    since,
+    until,
+  })
+  for (const [route, hasToken, expected] of [
+    [JOBS, true, [2, 2, 2, 1]],
+    [NO_ROUTE, true, [2, 2, 1, 2]],
+    [NO_ROUTE, false, [2, 2, 2, 2, 2]],
+  ] as const) {
+    const record = createRouteRecord({ route, isPass: false }, 'enforce', '', 0)
+    record.recent?.counted.push(
+      writes('missing', 1, 9),
+      writes('missing', 21, 29),
+      writes('500', 10, 20),
+      writes('missing', 5, 10),
+      writes('missing', 20, 25),
+    )
+    forgetGroup(record, {
+      ...writes('', 10, 20),
+      route,
+      isPass: false,
+      reason: 'missing',
+      handling: 'refused',
+      rest: undefined,
+      example: { method: 'PUT', path: '/', isUpgrade: false, hasToken, sender: 'a' },
+      placement: '',
+      count: 3,
+    })
+    assert.deepEqual(
+      record.recent?.counted.map(({ count }) => count),
+      expected,
+    )
+  }
+})

@@ -1,0 +1,129 @@
+/** What is stored, and what the next run makes of it. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { RequestHeaders } from '../../../src/http/headers.ts'
+import {
+  MAX_PATHS_PER_SENDER,
+  MAX_SENDERS,
+} from '../../../src/diagnostics/records/refusal-table.ts'
+import { formatRecords, parseRecords } from '../../../src/diagnostics/records/stored.ts'
+import type { Records } from '../../../src/diagnostics/records/types.ts'
+import { after, asReleased, play, restart } from '../findings/story.ts'
+import { JOBS, Recorded, TOKEN } from './recorded.ts'
+
+const FILE = {
+  routes: [
+    { path: '/files/{f}', mode: 'observe' },
+    { path: '/search', mode: 'pass' },
+    { path: '/**', settle: '1s' },
+  ],
+}
+
+const asJson = (records: Records | undefined): unknown => JSON.parse(JSON.stringify(records))
+
+const nextRun = (it: Recorded, file?: object) => Object.assign(new Recorded(file), { now: it.now })
+
+function refuseLease(it: Recorded, remote: string): void {
+  it.recorder.recordRefusedLeaseRequest('invalid', {
+    remote,
+    client: undefined,
+    traceId: undefined,
+  })
+}
+
+/** Gives every field of the records a value. */
+function recordEverything(it: Recorded, upstreamMs: number): Recorded {
+  const { recorder } = play(it, '2h')
+  const headers = new RequestHeaders(['User-Agent', 'job', 'Destination', '/jobs/2'])
+  play(it, '200, 202, timeout', { upstreamMs, headers, proxy: '10.0.0.9' })
+  play(it, '200, malformed, unreachable')
+  play(it, 'stale', { token: 1, write: { isBelowFloor: true } })
+  play(it, 'missing /wp-login.php', { sender: 'scanner' })
+  it.record('POST /search', 'read', 'passed', { outcome: { kind: 'unknown', why: 'reset' } })
+  it.record('PUT /files/a', 'accepted', 'observed')
+  for (let i = 0; i < MAX_PATHS_PER_SENDER + 2; i++)
+    it.record(`PUT /files/x${i}`, 'missing', 'observed')
+  play(it, 'unreachable')
+  recorder.recordValidLeaseRequest()
+  refuseLease(it, 'worker')
+  recorder.recordInvalid({ reason: 'invalid', method: 'PUT', sender: 'worker' }, TOKEN)
+  recorder.lostMarks = { at: it.now, scopes: 2, scope: '/jobs/1', token: '42' }
+  for (const name of ['a', 'b']) {
+    recorder.names.count(name, 1, it.now)
+    recorder.names.compare('PUT', '/jobs/1', [name], it.now)
+  }
+  return it
+}
+
+test('every field of the records is stored', () => {
+  const it = recordEverything(new Recorded(FILE), 2_000)
+  for (let i = 0; i <= MAX_SENDERS; i++)
+    it.record('PUT /a', 'missing', 'passed', { sender: `${i}` })
+  const text = formatRecords(it.recorder.read())
+  assert.deepEqual(asJson(parseRecords(text)), JSON.parse(text))
+})
+
+test('a restart changes nothing in the records', () => {
+  const it = new Recorded(FILE)
+  play(it, 'missing /old, 200h')
+  recordEverything(it, 2_000)
+  assert.deepEqual(asJson(restart(it, FILE).recorder.read()), asJson(it.recorder.read()))
+})
+
+test('records that are read late give the same result as one run', () => {
+  const earlier = recordEverything(new Recorded(FILE), 3_000)
+  const later = recordEverything(nextRun(earlier, FILE), 2_000)
+  later.recorder.restore(earlier.recorder.read())
+  const single = recordEverything(earlier, 2_000)
+  // A timeout on a route with `settle` is replaced only after 26 hours, but any of them will do.
+  const comparable = ({ routes, ...others }: Records) =>
+    asJson({ ...others, routes: routes.map((one) => ({ ...one, timeout: undefined })) })
+  assert.deepEqual(comparable(later.recorder.read()), comparable(single.recorder.read()))
+})
+
+test('records that are read late add their statuses, and do not replace a later timeout', () => {
+  const earlier = play(new Recorded(), '504, 202, timeout', { upstreamMs: 1 })
+  const later = play(nextRun(earlier), '202, timeout', { upstreamMs: 2 })
+  later.recorder.restore(earlier.recorder.read())
+  const { unfinished, timeout } = later.recorder.read().routes[0] ?? assert.fail()
+  assert.deepEqual([unfinished.map(({ status }) => status), timeout?.at], [[202, 504], later.now])
+})
+
+test('an outage and refused lease requests go on, unless this run has ended them before the records were read', () => {
+  for (const [hasEnded, count, senders] of [
+    [false, 2, ['a', 'b']],
+    [true, 1, ['b']],
+  ] as const) {
+    const earlier = after('unreachable')
+    refuseLease(earlier, 'a')
+    const later = nextRun(earlier)
+    if (hasEnded) play(later, '404').recorder.recordValidLeaseRequest()
+    refuseLease(play(later, 'unreachable'), 'b')
+    later.recorder.restore(earlier.recorder.read())
+    const { unreachable, leases } = later.recorder.read()
+    assert.deepEqual([unreachable?.count, leases.refusals?.count], [count, count])
+    assert.deepEqual(leases.senders, senders)
+  }
+})
+
+test('the records of 0.3.0 are read, with their last success and the failures since, in order', () => {
+  for (const [story, expected] of [
+    ['9 x 200, 2 x 500, 3 x missing', ['1 worked in 0 ms', '2 500 in 1 ms', '3 missing in 2 ms']],
+    ['3 x missing', ['3 missing in 2 ms']],
+  ] as const) {
+    const text = formatRecords(asReleased(after(story))).replace('"overdue":[],', '')
+    const next = new Recorded()
+    next.recorder.restore(parseRecords(text) ?? assert.fail())
+    const { route, recent, overdue } = next.recorder.read().routes[0] ?? assert.fail()
+    const counted = recent?.counted.map(
+      ({ count, result, since, until }) => `${count} ${result} in ${until - since} ms`,
+    )
+    assert.deepEqual([route, counted, overdue], [JOBS, expected, []])
+  }
+})
+
+test('recording has begun with the first run', () => {
+  const { recorder } = new Recorded()
+  recorder.restore({ ...recorder.read(), since: 1 })
+  assert.equal(recorder.read().since, 1)
+})

@@ -1,0 +1,135 @@
+/** What `status` and `show` say about a mark that shuts the owners out, while the proxy observes. */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { promisify } from 'node:util'
+import { test, type TestContext } from 'node:test'
+import { groupScopes } from '../../../src/diagnostics/diagnosis/summary.ts'
+import { CLI } from '../../support/built.ts'
+import { HOUR, stage, type Stage } from './stage.ts'
+
+const OBSERVE = { observe: true }
+const TIMESTAMP = 1_798_400_000
+
+const BLAME = /late write|old owner|did not notice/i
+const ENFORCE = /without --observe|mode: enforce/
+
+async function send(it: Stage, tokens: readonly (number | string)[], job = 17) {
+  for (const token of tokens)
+    await it.send(`PUT /jobs/${job}/state`, token, token === TIMESTAMP ? '10.0.0.9' : '10.0.0.1')
+}
+
+async function withWrongMark(t: TestContext) {
+  const it = await stage(t, {}, OBSERVE)
+  await send(it, [41, TIMESTAMP, 42, 43, 44, 45, 46, 47])
+  return it
+}
+
+async function assertOnlyTheMarkIsBlamed(it: Stage) {
+  await it.expect('action mark_too_high', 'warning not_enforcing')
+  for (const line of ['status', 'show /jobs/17']) {
+    const { text } = await it.run(line)
+    assert.match(text, /mark seems too high[^]*fencing-proxy reset .*--yes \/jobs\/17 TOKEN/)
+    assert.doesNotMatch(text, BLAME)
+    assert.doesNotMatch(text, ENFORCE)
+  }
+  const groups = groupScopes(await it.overview()).map(({ title }) => title)
+  assert.deepEqual(groups, ['Mark too high'])
+}
+
+/** Runs the printed command. */
+async function reset(it: Stage, token: number) {
+  const [, printed = ''] = /^ +fencing-proxy (reset .*)/m.exec((await it.run('status')).text) ?? []
+  const args = printed.replace('TOKEN', String(token)).split(' ')
+  // The history orders the reset and the writes by their times, so the command needs the test's clock.
+  const clock = () => `--import=data:text/javascript,Date.now=()=>${Date.now()}`
+  await it.restart({}, OBSERVE, () =>
+    promisify(execFile)(process.execPath, [clock(), CLI, ...args]),
+  )
+}
+
+test('a wrong mark is found before the switch, and the printed reset ends the finding', async (t) => {
+  const it = await withWrongMark(t)
+  await assertOnlyTheMarkIsBlamed(it)
+  await reset(it, 48)
+  await it.expect('warning not_enforcing')
+  await send(it, [48, 49])
+  const { code, text } = await it.run('status')
+  assert.equal(code, 0)
+  assert.match(text, ENFORCE)
+  assert.doesNotMatch(text + (await it.run('show /jobs/17')).text, BLAME)
+
+  await it.restart({}, {})
+  assert.equal((await it.send('PUT /jobs/17/state', 50)).status, 200)
+  await it.expect()
+})
+
+test('it is still found the next morning, and after a restart that enforces', async (t) => {
+  const it = await withWrongMark(t)
+  it.pass(20 * HOUR)
+  await assertOnlyTheMarkIsBlamed(it)
+  await it.restart({}, {})
+  await it.expect('action mark_too_high', 'warning nothing_fenced_yet')
+  it.pass(7 * HOUR)
+  await it.expect('warning nothing_fenced_yet')
+})
+
+test('one token far below the mark asks for a look, and adds up with a refused one', async (t) => {
+  const it = await stage(t, {}, OBSERVE)
+  await send(it, [41, TIMESTAMP, 42])
+  assert.match((await it.run('status')).text, /Before you enforce, check the mark of \/jobs\/17/)
+  assert.match((await it.run('show /jobs/17')).text, /fencing-proxy reset/)
+  await it.restart({}, {})
+  await send(it, [43])
+  await it.expect('action mark_too_high', 'warning writes_refused', 'warning nothing_fenced_yet')
+})
+
+const WRONG = {
+  'a counter that has gone back': [5000, 4001, 4002, 4003],
+  'ever new timestamps': [TIMESTAMP, 42, TIMESTAMP + 1, 43, TIMESTAMP + 2],
+}
+for (const [name, tokens] of Object.entries(WRONG)) {
+  test(`a wrong mark is found hours after ${name}`, async (t) => {
+    const it = await stage(t, {}, OBSERVE)
+    await send(it, tokens)
+    it.pass(2 * HOUR)
+    await assertOnlyTheMarkIsBlamed(it)
+  })
+}
+
+test('writes that were late under any mark are still reported, also after the reset', async (t) => {
+  const it = await stage(t, {}, OBSERVE)
+  await send(it, [5, 4], 18)
+  await send(it, [41, 40, TIMESTAMP, 42, 43, 44, 42])
+  const countLate = async () => {
+    const { findings } = await it.overview()
+    const late = findings.find(({ kind }) => kind === 'stale_forwarded')
+    return late !== undefined && 'count' in late ? late.count : 0
+  }
+  // The history has merged both writes with the token 42.
+  assert.equal(await countLate(), 4)
+  await reset(it, 48)
+  await send(it, [48, 47])
+  assert.equal(await countLate(), 5)
+})
+
+test('with more wrong marks than are examined at once, a reset reveals the next', async (t) => {
+  const it = await stage(t, {}, OBSERVE)
+  for (let job = 1; job <= 11; job++) await send(it, [TIMESTAMP, 42, 43], job)
+  await it.expect('action mark_too_high', 'warning not_enforcing')
+  await reset(it, 44)
+  assert.equal((await it.overview()).busy.length, 10)
+})
+
+test('a mark that was raised by hand would lock the owner out', async (t) => {
+  const it = await stage(t, {}, OBSERVE)
+  await send(it, [41])
+  assert.equal((await it.run('raise /jobs/17 100')).code, 0)
+  await send(it, [41])
+  await it.expect('action locked_out', 'action stale_forwarded', 'warning not_enforcing')
+  const { text } = await it.run('status')
+  assert.match(text, /^Enforcing would let nobody write to one scope/)
+  assert.doesNotMatch(text, ENFORCE)
+  assert.match((await it.run('show /jobs/17')).text, /Give 10.0.0.1 a newer token/)
+  await send(it, [100])
+  await it.expect('action stale_forwarded', 'warning not_enforcing')
+})

@@ -1,0 +1,205 @@
+/** What can lose marks in silence is reported, and ends with its remedy. */
+import assert from 'node:assert/strict'
+import { existsSync, renameSync, rmSync } from 'node:fs'
+import { copyFile, rename, rm, truncate, utimes } from 'node:fs/promises'
+import { test, type TestContext } from 'node:test'
+import { leased, release } from '../../core/lease/asks.ts'
+import { temporaryFolder, until } from '../../support/harness.ts'
+import { requestSocket } from '../../admin/ask.ts'
+import { conditionsOf, expectConditions } from './conditions.ts'
+import { HOUR, JOBS, stage, type Stage } from './stage.ts'
+
+const CHANGED = 'action store_warning'
+const RENAMED = 'action scopes_renamed'
+const LOST = 'action marks_lost'
+
+/** A proxy whose owners have written 42 to job 17, and 7 to job 18. */
+async function afterWrites(t: TestContext, settings: object = {}): Promise<Stage> {
+  const it = await stage(t, settings)
+  await it.send('PUT /jobs/17/state', 42)
+  await it.send('PUT /jobs/18/state', 7)
+  await expectConditions(it)
+  return it
+}
+
+async function backUp(t: TestContext, it: Stage): Promise<string> {
+  const file = `${await temporaryFolder(t)}/backup.db`
+  assert.equal((await it.run(`backup ${file}`)).code, 0)
+  return file
+}
+
+const CHANGES: Readonly<Record<string, (store: string, old: string) => Promise<unknown>>> = {
+  'fence.db was deleted': (store) => rm(store),
+  'fence.db-wal was deleted': (store) => rm(`${store}-wal`),
+  'fence.db was replaced': (store, old) => rename(old, store),
+  'fence.db was overwritten': (store, old) => copyFile(old, store),
+  'fence.db-wal was overwritten': (store) => truncate(`${store}-wal`, 100_000),
+}
+
+for (const [what, change] of Object.entries(CHANGES)) {
+  test(`status says at once that ${what} under the proxy`, async (t) => {
+    const it = await afterWrites(t)
+    const old = await backUp(t, it)
+    await it.restart()
+    await expectConditions(it)
+    await change(`${it.data}/fence.db`, old)
+    assert.deepEqual(await conditionsOf(it), [CHANGED])
+    assert.ok((await it.run('status')).text.includes(what))
+  })
+}
+
+test('checkpoints, a backup, new times and a file that is moved back lose nothing', async (t) => {
+  const it = await afterWrites(t)
+  const store = `${it.data}/fence.db`
+  await backUp(t, it)
+  await utimes(store, 0, 0)
+  await rename(store, `${store}.away`)
+  await expectConditions(it, CHANGED)
+  await rename(`${store}.away`, store)
+  // A thousand rows cause a checkpoint.
+  for (let first = 100; first < 1_200; first += 50)
+    await Promise.all(Array.from({ length: 50 }, (_, i) => it.send(`PUT /jobs/${first + i}`, 1)))
+  await expectConditions(it)
+})
+
+test('after the data directory is deleted, a backup still has every mark', async (t) => {
+  const it = await afterWrites(t)
+  await rm(it.data, { recursive: true, maxRetries: 20 })
+  await until(() => existsSync(`${it.data}/admin.sock`))
+  assert.equal((await it.run('status')).code, 1)
+  const backup = await backUp(t, it)
+  await it.restart({}, {}, () => copyFile(backup, `${it.data}/fence.db`))
+  await expectConditions(it)
+  assert.equal((await it.send('PUT /jobs/17/state', 41)).status, 409)
+})
+
+test('the commands work again after the data directory is moved back', async (t) => {
+  const it = await afterWrites(t)
+  const away = `${await temporaryFolder(t)}/data`
+  await rename(it.data, away)
+  await until(() => existsSync(`${it.data}/admin.sock`))
+  rmSync(it.data, { recursive: true })
+  renameSync(away, it.data)
+  const folder = await temporaryFolder(t)
+  await until(async () => (await it.run(`backup ${folder}/backup.db`)).code === 0)
+  assert.ok(!(await conditionsOf(it)).includes(CHANGED))
+})
+
+test('a backup works after the working directory is deleted with the data in it', async (t) => {
+  const [before, it] = [process.cwd(), await stage(t)]
+  const work = await temporaryFolder(t)
+  t.after(() => process.chdir(before))
+  process.chdir(work)
+  await it.restart({ data: 'data' })
+  await rm(work, { recursive: true, maxRetries: 20 })
+  await until(() => existsSync(`${work}/data/admin.sock`))
+  const response = await requestSocket({ config: { data: `${work}/data` } }, '/backup')
+  assert.equal(response.status, 200, response.body)
+})
+
+const loseStore = (it: Stage) => it.restart(undefined, {}, () => rm(`${it.data}/fence.db`))
+
+test('lost marks are reported until the last of them has been raised', async (t) => {
+  const it = await afterWrites(t)
+  await loseStore(it)
+  await it.send('PUT /jobs/17/state', 41)
+  for (let i = 0; i < 2; i++) {
+    await expectConditions(it, LOST)
+    const [, token, scope] = /such as (\d+) in (\S+)\./.exec((await it.run('status')).text) ?? []
+    assert.equal((await it.run(`raise ${scope} ${token}`)).code, 0)
+  }
+  await expectConditions(it)
+  await it.restart()
+  await expectConditions(it)
+})
+
+test('with leases, a new store is reported for 26 hours, because no earlier token can pass', async (t) => {
+  const it = await stage(t, { leases: true })
+  await release(it.port, (await leased(it.port, { scope: '/jobs/17' })).lease)
+  await loseStore(it)
+  await expectConditions(it, LOST)
+  it.pass(26 * HOUR)
+  await expectConditions(it)
+  await it.restart()
+  await expectConditions(it)
+})
+
+test('with leases, a store with another sealing key ends the finding', async (t) => {
+  const it = await stage(t, { leases: true })
+  const lease = async () => release(it.port, (await leased(it.port, { scope: '/jobs/17' })).lease)
+  await lease()
+  const backup = await backUp(t, it)
+  await lease()
+  await loseStore(it)
+  await expectConditions(it, LOST)
+  await it.restart()
+  await expectConditions(it, LOST)
+  await it.restart(undefined, {}, () => copyFile(backup, `${it.data}/fence.db`))
+  await expectConditions(it)
+})
+
+const NEW_NAMES = { routes: [{ path: JOBS, scope: '/job/{job}' }] }
+
+for (const how of ['restart', 'reload'] as const) {
+  test(`a ${how} that renames scopes is reported until each has its mark again`, async (t) => {
+    const it = await afterWrites(t)
+    await it[how](NEW_NAMES)
+    await expectConditions(it, RENAMED)
+    assert.equal(it.log.filter(({ event }) => event === 'scopes_renamed').length, 1)
+    assert.equal((await it.send('PUT /jobs/17/state', 41)).status, 200)
+    await it.run('raise /job/18 7')
+    await expectConditions(it, RENAMED)
+    assert.match(
+      (await it.run('status')).text,
+      /scope \/jobs\/17 now have \/job\/17, .* mark 42 pass/,
+    )
+    await it.send('PUT /jobs/17/state', 43)
+    await expectConditions(it)
+  })
+}
+
+test('a rename outlasts restarts for 26 hours, and does not return with the next change', async (t) => {
+  const it = await afterWrites(t)
+  it.pass(48 * HOUR)
+  await it.restart(NEW_NAMES)
+  await expectConditions(it, RENAMED)
+  it.pass(25 * HOUR)
+  await it.restart(NEW_NAMES)
+  await expectConditions(it, RENAMED)
+  it.pass(HOUR)
+  await expectConditions(it)
+  await it.restart({ routes: [...NEW_NAMES.routes, { path: '/files/**' }] })
+  await expectConditions(it)
+})
+
+test('the earlier routes, or a new token header, end a rename', async (t) => {
+  const it = await afterWrites(t)
+  await it.reload(NEW_NAMES)
+  await expectConditions(it, RENAMED)
+  await it.reload({})
+  await expectConditions(it)
+  await it.reload({ routes: [{ path: JOBS, scope: 'job-{job}-of-{header.tenant}' }] })
+  await expectConditions(it, RENAMED)
+  await it.reload({ ...NEW_NAMES, token: { header: 'Job-Token' } })
+  await expectConditions(it)
+})
+
+test('changes that keep the names, or that follow observing, raise nothing', async (t) => {
+  const files = { path: '/files/{name}', scope: 'file-{name}-{query.bucket}' }
+  const it = await afterWrites(t, { routes: [{ path: JOBS }, files] })
+  await it.send('PUT /files/a?bucket=b', 3)
+  const kept = [
+    [{ path: '/users/{id:int}' }, { path: JOBS }, files],
+    [{ path: '/jobs/{id:int}/**', settle: '1s' }, files],
+    [{ path: '/jobs/{id:int}/state', scope: '/jobs/{id}' }],
+    [{ path: JOBS, mode: 'pass' }, files],
+  ]
+  for (const routes of kept) {
+    await it.restart({ routes })
+    await expectConditions(it)
+  }
+  await it.restart({ routes: [{ path: '/users/**', mode: 'observe' }] })
+  await it.send('PUT /users/1', 5)
+  await it.restart({ routes: [{ path: '/users/{id:int}' }] })
+  await expectConditions(it)
+})

@@ -1,0 +1,141 @@
+/** What `run` concludes from the responses that it forwards, and from the runs around it. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { describe, test } from 'node:test'
+import { WebSocket } from 'ws'
+import { startRelay } from '../client/relay.ts'
+import { leased } from '../core/lease/asks.ts'
+import { CLI } from '../support/built.ts'
+import { API_ERRORS, respondWithError } from '../support/forwarded.ts'
+import { ROUTE, startProxy, startUpstream, write } from '../support/harness.ts'
+import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
+
+const TOKEN = ['--token', '41']
+
+/** A command that sends PUT to each path, and then exits with `code`. */
+function putting(code: number, ...paths: string[]): string[] {
+  const script = `for (const path of ${JSON.stringify(paths)})
+      await (await fetch(process.env.FENCING_URL + path, { method: 'PUT' })).text()
+    process.exit(${code})`
+  return [process.execPath, '--input-type=module', '-e', script]
+}
+
+function nested(url: string, ...flags: string[]): string[] {
+  return [process.execPath, CLI, 'run', '--url', url, ...flags, '--']
+}
+
+describe('the advice of run', { timeout: 240_000, concurrency: 2 }, () => {
+  test("the API's error for a write that looks stale does not end the command", async (t) => {
+    const api = await startUpstream(t, respondWithError)
+    const { port } = await startProxy(t, api.url, { routes: [{ ...ROUTE, mode: 'observe' }] })
+    await write(port, 42)
+    const { run, local } = await startIdleRun(t, `http://127.0.0.1:${port}`, TOKEN)
+    for (const [name, [status, , body]] of Object.entries(API_ERRORS)) {
+      const response = await fetch(`${local.origin}${SCOPE}/${name}`, { method: 'PUT' })
+      assert.equal(response.headers.get('Fencing-Result'), 'stale')
+      assert.deepEqual([response.status, await response.text()], [status, body])
+    }
+    await assert.rejects(once(new WebSocket(`ws://${local.host}${SCOPE}/conflict`), 'open'), /409/)
+    run.child.stdin.end()
+    await run.exits(0)
+    assert.equal(run.stderr, '')
+  })
+
+  test("the API's error for a write that may pass is no refusal", async (t) => {
+    const api = await startUpstream(t, respondWithError)
+    const { port } = await startProxy(t, api.url, { unmatchedWrites: 'pass' })
+    const command = putting(0, SCOPE, '/other/missing', '/other/conflict')
+    const run = startRun(t, `http://127.0.0.1:${port}`, TOKEN, command)
+    await run.exits(0)
+    assert.equal(run.stderr, '')
+  })
+
+  test('a refused HEAD has no body, and still ends the command', async (t) => {
+    const { url, proxy } = await startFence(t, { routes: [{ ...ROUTE, methods: ['GET', 'PUT'] }] })
+    await write(proxy.port, 42)
+    const { run, local } = await startIdleRun(t, url, TOKEN)
+    assert.equal((await fetch(local.origin + SCOPE, { method: 'HEAD' })).status, 409)
+    await run.exits(76)
+  })
+
+  test('if no write has a route, run names --declare', async (t) => {
+    const { url } = await startFence(t, { routes: [], unmatchedWrites: 'pass' })
+    const run = startRun(t, url, [...TOKEN, '--scope', 'a b'], putting(0, '/a'))
+    await run.exits(0)
+    assert.match(run.stderr, /^.* none was fenced\. .* --declare \/jobs\/17 --declare 'a b'\.\n$/)
+    const leasing = startRun(t, url, [], 'true')
+    await leasing.exits(2)
+    assert.match(leasing.stderr, /--leases .* --token\. .* --declare \/jobs\/17\.\n$/)
+  })
+
+  test('a name without a slash is sent, and one that is not allowed gets the allowed names', async (t) => {
+    const route = { ...ROUTE, path: '/**', scope: undefined, declare: ['nightly', 'backup-{repo}'] }
+    const stderrOf = async (code: number, name: string, flags: string[], mode = ROUTE.mode) => {
+      const leases = flags.length === 0 ? { leases: {} } : {}
+      const { url, upstream } = await startFence(t, { routes: [{ ...route, mode }], ...leases })
+      const run = startRun(t, url, flags, putting(0, '/a'), {}, [], name)
+      await run.exits(code)
+      if (run.stderr === '') assert.equal(upstream.seen[0]?.headers['fencing-scope'], name)
+      return run.stderr
+    }
+    for (const flags of [[], TOKEN]) {
+      assert.equal(await stderrOf(0, 'backup-web', flags), '')
+      const refused = await stderrOf(flags.length === 0 ? 2 : 0, 'nihgtly', flags)
+      assert.match(refused, /nightly, backup-\{repo\}/)
+    }
+    assert.match(
+      await stderrOf(0, 'nihgtly', TOKEN, 'observe'),
+      /PUT \/a .* would refuse .*nihgtly/,
+    )
+  })
+
+  test('if the command fails, and the API has only rejected it, run mentions --host', async (t) => {
+    const api = await startUpstream(
+      t,
+      ({ res, url }) => void res.writeHead(Number(url.slice(-3))).end(),
+    )
+    const { port } = await startProxy(t, api.url)
+    const mentions = async (code: number, paths: string[], ...flags: string[]) => {
+      const run = startRun(
+        t,
+        `http://127.0.0.1:${port}`,
+        [...TOKEN, ...flags],
+        putting(code, ...paths),
+      )
+      await run.exits(code)
+      return run.stderr.split('--host').length - 1
+    }
+    const at = (...statuses: number[]) => statuses.map((status) => `${SCOPE}/${status}`)
+    assert.equal(await mentions(1, ['/unmatched', ...at(403, 421)]), 1)
+    assert.equal(await mentions(1, at(400, 403)), 1)
+    assert.equal(await mentions(0, at(403)), 0)
+    assert.equal(await mentions(1, at(200, 400, 403)), 0)
+    assert.equal(await mentions(1, ['/unmatched']), 0)
+    assert.equal(await mentions(1, at(403), '--host'), 0)
+  })
+
+  test('a run inside a run at the same proxy names the repeated --scope', async (t) => {
+    const [{ url, proxy }, other] = [await startFence(t), await startFence(t)]
+    const inner = ['--scope', '/jobs/18']
+    const stderrOf = async (...runs: string[][]) => {
+      const run = startRun(t, url, [], [...runs.flat(), 'true'])
+      await run.exits(0)
+      return run.stderr
+    }
+    const advice = 'use one run with --scope /jobs/17 --scope /jobs/18.'
+    for (const runs of [
+      [nested(url, ...inner)],
+      [nested(`http://localhost:${proxy.port}`, ...inner, '--token', '1')],
+      [nested((await startRelay(t, proxy.port)).url, ...inner)],
+      [nested(other.url, ...inner), nested(url, ...inner)],
+    ]) {
+      const stderr = await stderrOf(...runs)
+      assert.ok(stderr.includes(`carry only /jobs/18. To send all, ${advice}`), stderr)
+    }
+    const throughOuter = await stderrOf(nested('{url}', ...inner))
+    assert.ok(throughOuter.includes(`carry only /jobs/17. To send all, ${advice}`), throughOuter)
+
+    await leased(other.proxy.port, { scope: SCOPE, ttl: '1m' })
+    assert.doesNotMatch(await stderrOf(nested(other.url, ...inner)), /one run/)
+  })
+})

@@ -1,0 +1,185 @@
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { cpSync, existsSync, mkdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { afterEach, test } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import Database from 'better-sqlite3'
+import { restore } from '../../../../src/stores/sqlite/restore.ts'
+import type { Token } from '../../../../src/base/token.ts'
+import { storesHere, type OpenFile } from '../../file.ts'
+import { temporaryFolder } from '../../folder.ts'
+import { allLeases, QUIET, terms, token } from '../../session.ts'
+
+const folder = temporaryFolder()
+const open = storesHere()
+afterEach(() => delete process.env['FENCING_VOLUME_ROOT'])
+
+type Fill = (store: OpenFile) => Promise<unknown>
+let volumes = 0
+
+/** A volume with a store in its root, one in the sidecar's folder, or both. */
+async function volume(inRoot?: Fill, inFolder?: Fill, { clean = true, name = 'volume' } = {}) {
+  delete process.env['FENCING_VOLUME_ROOT']
+  const root = join(folder, String(volumes++), name)
+  const [former, path] = [join(root, 'fence.db'), join(root, 'fencing-proxy/fence.db')]
+  mkdirSync(dirname(path), { recursive: true })
+  for (const [file, fill, about] of [
+    [former, inRoot, 'root'],
+    [path, inFolder, 'folder'],
+  ] as const) {
+    if (fill === undefined) continue
+    const store = await open(file, { about })
+    await fill(store)
+    await store.close(clean)
+  }
+  process.env['FENCING_VOLUME_ROOT'] = root
+  return { root, former, path }
+}
+
+const marks =
+  (all: Record<string, bigint>, spentBy?: string): Fill =>
+  async (store) => {
+    for (const [scope, mark] of Object.entries(all))
+      await store.raise(scope, mark as Token, { spentBy })
+  }
+
+const keyOf = (name: string) => Buffer.alloc(32, name)
+
+/** Issues a lease for each entry of `scopes`, under a key of its own. */
+const leases =
+  (name: string, ...scopes: string[]): Fill =>
+  async (store) => {
+    await store.store.sealingKey(keyOf(name))
+    for (const [i, scope] of scopes.entries()) await store.raise(scope, terms(`${name}${i}`))
+  }
+
+async function marksOf({ store }: OpenFile) {
+  const rows = await store.list('', undefined, 100)
+  return Object.fromEntries(rows.map(({ scope, mark }) => [scope, mark]))
+}
+
+async function openWarned(path: string) {
+  let warning = ''
+  const store = await open(path, { events: { ...QUIET, warned: (text) => (warning += text) } })
+  return { store, warning }
+}
+
+test('a store in the root is found with create: false, and its history moves too', async () => {
+  const { root, former, path } = await volume(marks({ a: 42n }))
+  writeFileSync(join(root, 'history.db'), 'entries')
+  const store = await open(path, { create: false })
+  assert.deepEqual([store.created, await marksOf(store)], [false, { a: 42n }])
+  assert.equal(readlinkSync(former), 'fencing-proxy/fence.db')
+  assert.equal(readFileSync(join(dirname(path), 'history.db'), 'utf8'), 'entries')
+  await assert.rejects(open(former), /in use by another process/)
+  await store.close(true)
+  assert.equal((await openWarned(path)).warning, '')
+})
+
+test('the higher mark wins, and a token that either store has spent stays spent', async () => {
+  const big = token('1.9007199254740993')
+  const { path } = await volume(
+    marks({ a: 42n, b: 1n, c: 7n, d: big }, 'first'),
+    marks({ a: 41n, b: 2n, c: 7n, d: token('9007199254740999'), e: 3n }),
+  )
+  const store = await open(path)
+  const merged = { a: 42n, b: 2n, c: 7n, d: big, e: 3n }
+  assert.deepEqual(await marksOf(store), merged)
+  for (const [scope, mark] of Object.entries(merged)) {
+    const { spent } = await store.raise(scope, mark as Token, { spentBy: 'second' })
+    assert.equal(spent, 'acd'.includes(scope), scope)
+  }
+})
+
+test('a lease follows its mark, and a token that both have issued keeps one holder', async () => {
+  const { path } = await volume(
+    leases('root', 'a', 'a', 'b', 'c'),
+    leases('folder', 'a', 'b', 'b', 'c'),
+  )
+  const { store, warning } = await openWarned(path)
+  assert.deepEqual(
+    (await allLeases(store.store)).map(({ id }) => id),
+    ['root1', 'folder2', 'folder3'],
+  )
+  assert.deepEqual(await store.store.sealingKey(keyOf('new')), keyOf('folder'))
+  assert.match(warning, /merged the earlier store/)
+  await store.close(true)
+
+  const { store: storage } = await open(path)
+  assert.deepEqual(storage.importedKey?.('a', token('2')), keyOf('root'))
+  for (const scope of 'abc') assert.equal(storage.importedKey?.(scope, token('1')), undefined)
+})
+
+test('the writes that either store left in flight still settle', async () => {
+  const { path } = await volume(marks({ a: 1n, b: 2n, c: 1n }), marks({ a: 2n, b: 1n }), {
+    clean: false,
+  })
+  const store = await open(path)
+  assert.deepEqual(store.earlier, ['folder', 'root'])
+  for (const scope of 'abc') assert.equal((await store.raise(scope, token('2'))).older, true, scope)
+})
+
+test('a kill at any step loses and doubles nothing', async () => {
+  const original = await volume(leases('root', 'a', 'a'), undefined, { clean: false })
+  const script = fileURLToPath(new URL('merge-killed.js', import.meta.url))
+  for (let step = 1; ; step++) {
+    const { root, path } = await volume()
+    cpSync(original.root, root, { recursive: true })
+    const { status, signal } = spawnSync(process.execPath, [script, path, String(step)])
+    const store = await open(path)
+    assert.deepEqual([await marksOf(store), store.earlier], [{ a: 2n }, ['root']], `step ${step}`)
+    assert.equal((await store.store.lease('a'))?.id, 'root1')
+    assert.deepEqual(await store.store.sealingKey(keyOf('new')), keyOf('root'))
+    if (signal === 'SIGKILL') continue
+    assert.ok(status === 0 && step > 5)
+    return
+  }
+})
+
+test('a damaged store in the root, or a wrong root, prevents a start without marks', async () => {
+  const { root, former, path } = await volume()
+  writeFileSync(`${former}-wal`, 'marks')
+  await assert.rejects(open(path), /has to be merged.*is missing/)
+  writeFileSync(former, 'x'.repeat(4096))
+  await assert.rejects(open(path), /has to be merged.*is damaged/)
+  process.env['FENCING_VOLUME_ROOT'] = join(root, 'typo')
+  await assert.rejects(open(path), /FENCING_VOLUME_ROOT is .*typo, which has no folder/)
+  assert.equal(existsSync(path), false)
+})
+
+test("another program's database in the root is left alone", async () => {
+  const { former, path } = await volume()
+  new Database(former).exec('CREATE TABLE posts (id)').close()
+  const before = readFileSync(former)
+  assert.equal((await open(path)).created, true)
+  assert.deepEqual(readFileSync(former), before)
+})
+
+test('a proxy that mounts the whole volume finds the store in the folder', async () => {
+  const { former } = await volume(marks({ a: 1n }), marks({ b: 2n }), { name: 'fencing-proxy' })
+  delete process.env['FENCING_VOLUME_ROOT']
+  assert.deepEqual(await marksOf(await open(former)), { a: 1n, b: 2n })
+})
+
+test('a store that may belong to another proxy is named, and not merged', async () => {
+  const { root, former } = await volume(marks({ a: 1n }), marks({ b: 2n }))
+  const other = await openWarned(join(root, 'other/fence.db'))
+  assert.match(other.warning, /FENCING_VOLUME_ROOT has no effect/)
+  delete process.env['FENCING_VOLUME_ROOT']
+  const { store, warning } = await openWarned(former)
+  assert.deepEqual(await marksOf(store), { a: 1n })
+  assert.match(warning, /fencing-proxy\/fence.db is not used/)
+})
+
+test('restore keeps the marks in the root and ends its leases, also beside a damaged store', async () => {
+  const backup = (await volume(marks({ b: 5n }))).former
+  for (const isDamaged of [false, true]) {
+    const { path } = await volume(leases('root', 'a'))
+    if (isDamaged) writeFileSync(path, '')
+    await restore(backup, path, 0, () => undefined)
+    const store = await open(path)
+    assert.deepEqual([await marksOf(store), await allLeases(store.store)], [{ a: 1n, b: 5n }, []])
+    assert.deepEqual(await store.store.sealingKey(keyOf('new')), keyOf('new'))
+  }
+})

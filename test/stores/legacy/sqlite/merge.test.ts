@@ -1,0 +1,150 @@
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import Database from 'better-sqlite3'
+import { raisedByGrant } from '../../../../src/core/store/metadata.ts'
+import { raiseIssueFloor, readIssueFloor } from '../../../../src/stores/sqlite/maintenance.ts'
+import { mergeMarks } from '../../../../src/stores/sqlite/merge-marks.ts'
+import { mergeStores, readImportedKeys } from '../../../../src/stores/legacy/sqlite/merge.ts'
+import { migrate, NEW_STORE } from '../../../../src/stores/sqlite/schema.ts'
+import { token } from '../../session.ts'
+import { insert, rowsOf, valuesOf } from '../../sqlite/tables.ts'
+
+const GRANTED = { raised_by: raisedByGrant('worker') }
+
+function storeWith(...marks: string[]): Database.Database {
+  const db = new Database(':memory:')
+  db.exec(NEW_STORE)
+  migrate(db)
+  insert(db, 'marks', marks)
+  return db
+}
+
+function leasing(name: string, ...leases: string[]): Database.Database {
+  const db = storeWith(...leases)
+  insert(db, 'leases', leases, { id: name })
+  db.prepare('INSERT INTO sealing_key VALUES (?)').run(Buffer.from(name))
+  return db
+}
+
+const keysOf = (db: Database.Database) => valuesOf(db, 'SELECT CAST(key AS TEXT) FROM sealing_key')
+
+describe('marks', () => {
+  test('the higher one wins, by generation first, with who has raised and spent it', () => {
+    const target = storeWith('/equal 3', '/higher 1.0', '/lower 9', '/ours 1', '/same 1')
+    const source = storeWith('/same 1')
+    const theirs = ['/equal 3', '/higher 9', '/lower 1.0', '/theirs 1']
+    insert(source, 'marks', theirs, { spent_by: 'spender', raised_by: 'raiser' })
+    assert.deepEqual(mergeMarks(target, source), { taken: 2, kept: 2 })
+    assert.deepEqual(rowsOf(target, 'marks', "spent_by || ' ' || raised_by"), [
+      '/equal 3 -',
+      '/higher 1.0 -',
+      '/lower 1.0 spender raiser',
+      '/ours 1 -',
+      '/same 1 -',
+      '/theirs 1 spender raiser',
+    ])
+    assert.notDeepEqual(valuesOf(target, 'SELECT renewals FROM run'), [0], 'a new stamp')
+  })
+
+  test('an equal one is spent if either store says so, and a lower one spends nothing', () => {
+    const target = storeWith('/generation 1.1', '/number 2', '/other 1', '/theirs 1')
+    insert(target, 'marks', ['/ours 1'], { spent_by: 'target' })
+    const source = storeWith('/ours 1')
+    insert(source, 'marks', ['/generation 1', '/number 1', '/theirs 1'], { spent_by: 'source' })
+    mergeStores(target, source)
+    assert.deepEqual(rowsOf(target, 'marks', 'spent_by'), [
+      '/generation 1.1 -',
+      '/number 2 -',
+      '/other 1 -',
+      '/ours 1 target',
+      '/theirs 1 source',
+    ])
+  })
+
+  test("an issue floor wins against the other store's marks up to it, where its own store has none", () => {
+    for (const pruned of ['source', 'target']) {
+      const whole = storeWith('/above 1.6', '/at 1.5', '/below 9', '/both 3')
+      const floored = storeWith('/both 2', '/kept 1')
+      raiseIssueFloor(floored, token('1.5'))
+      const [target, source] = pruned === 'source' ? [whole, floored] : [floored, whole]
+      mergeMarks(target, source)
+      assert.deepEqual(rowsOf(target, 'marks'), ['/above 1.6', '/both 3', '/kept 1'], pruned)
+      assert.equal(readIssueFloor(target), token('1.5'))
+    }
+  })
+
+  test('the issue floor never falls', () => {
+    const [target, source] = [storeWith(), storeWith()]
+    raiseIssueFloor(target, token('7'))
+    raiseIssueFloor(source, token('5'))
+    mergeMarks(target, source)
+    assert.equal(readIssueFloor(target), token('7'))
+  })
+
+  test('the highest grant of either store is remembered, so that no reset goes below it', () => {
+    const [target, source] = [
+      storeWith('/plain 1', '/theirs 9'),
+      storeWith('/ours 9', '/recorded 9'),
+    ]
+    insert(target, 'marks', ['/ours 2'], GRANTED)
+    insert(source, 'marks', ['/theirs 3'], GRANTED)
+    insert(source, 'marks', ['/plain 2'])
+    insert(source, 'last_grants', ['/ours 1', '/pruned 1', '/recorded 4'])
+    mergeMarks(target, source)
+    assert.deepEqual(rowsOf(target, 'last_grants'), ['/ours 2', '/recorded 4', '/theirs 3'])
+  })
+})
+
+describe('leases', () => {
+  test('follow the higher mark, and a token that both stores have issued keeps one holder', () => {
+    const target = leasing('target', '/equal 1', '/higher 1.0', '/lower 9')
+    insert(target, 'marks', ['/released 1'])
+    const source = leasing('source', '/equal 1', '/higher 9', '/lower 1.0', '/released 1', '/z 1')
+    insert(source, 'marks', ['/ended 2'])
+    insert(source, 'leases', ['/ended 1'])
+    assert.equal(mergeStores(target, source), 3)
+    assert.deepEqual(rowsOf(target, 'leases', 'id'), [
+      '/equal 1 target',
+      '/higher 1.0 target',
+      '/lower 1.0 source',
+      '/z 1 source',
+    ])
+  })
+
+  test('keep the key that has sealed them, for as long as they last', () => {
+    const [target, source] = [leasing('target', '/a 1'), leasing('source', '/a 1', '/b 2')]
+    insert(source, 'marks', ['/bare 1'])
+    insert(source, 'leases', ['/bare 1'], { sealed: 0 })
+    mergeStores(target, source)
+    assert.deepEqual(keysOf(target), ['target'])
+    const imported = { token: token('2'), key: Buffer.from('source') }
+    assert.deepEqual([...readImportedKeys(target)], [['/b', imported]])
+    target.exec("UPDATE leases SET id = 'next'")
+    assert.equal(readImportedKeys(target).size, 0)
+  })
+
+  test("a store without a key takes the other's, and imports none", () => {
+    const target = storeWith()
+    mergeStores(target, leasing('source', '/a 1'))
+    assert.deepEqual(keysOf(target), ['source'])
+    assert.equal(readImportedKeys(target).size, 0)
+  })
+})
+
+test('newer owners wait for the oldest write of either store, and for all earlier runs', () => {
+  const [target, source] = [storeWith(), storeWith()]
+  insert(target, 'left_behind', ['/ours 9', '/theirs 1.0'])
+  insert(source, 'left_behind', ['/new 1', '/ours 1.0', '/theirs 9'])
+  target.exec("INSERT INTO earlier_runs (about) VALUES ('both')")
+  source.exec("INSERT INTO earlier_runs (about) VALUES ('both'), ('theirs'), (NULL)")
+  for (let i = 0; i < 2; i++) mergeStores(target, source)
+  assert.deepEqual(rowsOf(target, 'left_behind'), ['/new 1', '/ours 9', '/theirs 9'])
+  assert.deepEqual(valuesOf(target, 'SELECT about FROM earlier_runs'), ['both', 'theirs', null])
+})
+
+test('a merge that fails changes nothing', () => {
+  const [target, source] = [storeWith(), leasing('source', '/a 1')]
+  source.exec('DROP TABLE last_grants')
+  assert.throws(() => mergeStores(target, source), /last_grants/)
+  assert.deepEqual([rowsOf(target, 'marks'), rowsOf(target, 'leases')], [[], []])
+})

@@ -1,0 +1,44 @@
+/** Which marks a prune selects, and its floor. `maintenance.ts` has its course on each store. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { raisedByHand } from '../../src/core/store/metadata.ts'
+import { finish, join, pruneAll } from './maintenance.ts'
+import { MemoryStore } from '../core/store/memory.ts'
+import { marksIn } from './migration.ts'
+import { token } from './session.ts'
+
+test('the floor is the highest pruned mark, wherever that is in its batch', async () => {
+  const store = new MemoryStore()
+  const leader = await join(store)
+  for (const [scope, leases] of Object.entries({ '/a': 1, '/b': 5, '/c': 2 }))
+    await finish(leader, scope, leases)
+  await pruneAll(store)
+  assert.equal((await store.maintenance.status()).issueFloor, token('5'))
+})
+
+test('a mark that was in use when the floor was chosen stays, even if it is unused by then', async (t) => {
+  const store = new MemoryStore()
+  const leader = await join(store)
+  await finish(leader, '/done')
+  await finish(leader, '/present', 5)
+  await leader.raise('/present', token('5'))
+  const prune = store.maintenance.prune.bind(store.maintenance)
+  t.mock.method(store.maintenance, 'prune', async (...args: Parameters<typeof prune>) => {
+    await leader.commit({ presenceDeletes: ['/present'] })
+    return prune(...args)
+  })
+  await pruneAll(store)
+  assert.deepEqual(await marksIn(store), { '/present': '5' })
+})
+
+test('a mark that was raised by hand counts as issued only if it is the token after the last lease', async () => {
+  const store = new MemoryStore()
+  const leader = await join(store)
+  for (const [scope, to] of Object.entries({ '/released': '2', '/raised': '3' })) {
+    await finish(leader, scope)
+    await leader.raise(scope, token(to), { by: raisedByHand('root') })
+    await leader.commit({ presenceDeletes: [scope] })
+  }
+  await pruneAll(store)
+  assert.deepEqual(await marksIn(store), { '/raised': '3' })
+})

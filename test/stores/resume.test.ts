@@ -1,0 +1,102 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { formatCommandInfo } from '../../src/core/store/metadata.ts'
+import { MARKER_SILENCE_MS } from '../../src/core/store/migration-marker.ts'
+import { resume } from '../../src/stores/resume.ts'
+import { join } from './maintenance.ts'
+import { MemoryStore } from '../core/store/memory.ts'
+import { ignore } from './migration.ts'
+import { token } from './session.ts'
+
+const REQUEST = { generation: 2n, silenceMs: 0 }
+
+const replicaOf = (store: MemoryStore, about: object) => join(store, JSON.stringify(about))
+const floorOf = async (store: MemoryStore) => (await store.maintenance.status()).floor
+
+/** Calls `meanwhile` before the store is inspected for the `nth` time. */
+function onInspection(store: MemoryStore, nth: number, meanwhile: () => Promise<unknown>): void {
+  const inspect = store.inspect.bind(store)
+  let count = 0
+  store.inspect = async () => {
+    if (++count === nth) await meanwhile()
+    return inspect()
+  }
+}
+
+for (const [whose, silenceMs, waitMs] of [
+  ['the settings', 200, 200],
+  ['a session', 10, 150],
+] as const) {
+  test(`a resume halts the store, and waits for the longest silence limit: that of ${whose}`, async () => {
+    const store = new MemoryStore()
+    for (const ms of [1, 150, 2]) await replicaOf(store, { sessionTtlMs: 0, silenceMs: ms })
+    let during: ReturnType<MemoryStore['inspect']> | undefined
+    const began = performance.now()
+    await resume(store, { ...REQUEST, silenceMs }, (message) => {
+      assert.match(message, new RegExp(`^waits ${waitMs}ms`))
+      during = store.inspect()
+    })
+    assert.ok(performance.now() - began >= waitMs - 1)
+    assert.equal((await during)?.isHalted, true)
+    assert.deepEqual(await store.inspect(), { isHalted: false, sessions: [] })
+    assert.equal(await floorOf(store), token('2.0'))
+  })
+}
+
+for (const [who, about] of [
+  ['a replica', { sessionTtlMs: 60_000, address: 'replica:8080' }],
+  ['a command', { address: 'store migrate' }],
+] as const) {
+  test(`${who} that commits within the longest session TTL prevents a resume`, async () => {
+    const store = new MemoryStore()
+    await replicaOf(store, { sessionTtlMs: 1 })
+    const running = await replicaOf(store, about)
+    onInspection(store, 3, () => running.commit())
+    await assert.rejects(
+      resume(store, REQUEST, ignore),
+      new RegExp(`in use by ${about.address}\\.`),
+    )
+    assert.deepEqual([(await store.inspect()).isHalted, await floorOf(store)], [false, undefined])
+  })
+}
+
+test('a store that is halted, or that a replica halts meanwhile, is not watched any longer', async () => {
+  for (const nth of [1, 2]) {
+    const store = new MemoryStore()
+    const replica = await replicaOf(store, { sessionTtlMs: 60_000 })
+    onInspection(store, nth, () => replica.commit().then(() => store.halt()))
+    await resume(store, REQUEST, ignore)
+    assert.equal(await floorOf(store), token('2.0'))
+  }
+})
+
+test('a replica that opens its session just before the halt is waited for', async () => {
+  const store = new MemoryStore()
+  const halt = store.halt.bind(store)
+  store.halt = () => replicaOf(store, { silenceMs: 20 }).then(halt)
+  const said: string[] = []
+  await resume(store, REQUEST, (message) => said.push(message))
+  assert.match(said.join(), /waits 20ms/)
+})
+
+test('the marker of an unfinished migration does not change the wait', async () => {
+  const store = new MemoryStore()
+  const marker = { marks: '0'.repeat(16), migrates: '0'.repeat(16) }
+  await join(store, formatCommandInfo('store migrate', MARKER_SILENCE_MS, marker))
+  await store.halt()
+  const said: string[] = []
+  await resume(store, { ...REQUEST, silenceMs: 20 }, (message) => said.push(message))
+  assert.match(said.join(), /waits 20ms/)
+})
+
+test('a resume fails if another has finished during its wait, and the store is in use again', async () => {
+  const store = new MemoryStore()
+  const resumeStore = store.resume.bind(store)
+  store.resume = async (generation, sessions) => {
+    await resumeStore(1n, [])
+    await join(store)
+    return resumeStore(generation, sessions)
+  }
+  await assert.rejects(resume(store, REQUEST, ignore), /resumed or replaced meanwhile/)
+  assert.equal(await floorOf(store), token('1.0'))
+})

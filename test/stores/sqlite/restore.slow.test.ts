@@ -1,0 +1,415 @@
+import assert from 'node:assert/strict'
+import { execFile, fork } from 'node:child_process'
+import { once } from 'node:events'
+import {
+  chmodSync,
+  copyFileSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs'
+import { dirname, join } from 'node:path'
+import { describe, test, type TestContext } from 'node:test'
+import Database from 'better-sqlite3'
+import { restore } from '../../../src/stores/sqlite/restore.ts'
+import { StoreError } from '../../../src/core/store/store.ts'
+import { formatToken } from '../../../src/base/token.ts'
+import { startUpstream, write } from '../../support/harness.ts'
+import { leased, numberOf, release } from '../../core/lease/asks.ts'
+import { startProgram, type Started } from '../../support/program.ts'
+import { storesApart } from '../apart.ts'
+import { storesHere, type OpenFile } from '../file.ts'
+import { temporaryFolder } from '../folder.ts'
+import { allLeases, terms, token } from '../session.ts'
+import { CLI } from '../../support/built.ts'
+
+const folder = temporaryFolder()
+const open = storesHere()
+const openApart = storesApart()
+let files = 0
+const newPath = () => {
+  const path = join(folder, `${files++}`, 'fence.db')
+  mkdirSync(dirname(path))
+  return path
+}
+
+const NO_STORE = 'no store\n'.repeat(1000)
+
+type Marks = Readonly<Record<string, string>>
+
+async function raiseAll(store: OpenFile, marks: Marks): Promise<void> {
+  for (const [scope, mark] of Object.entries(marks)) {
+    await store.raise(scope, token(mark), { by: 'somebody' })
+  }
+}
+
+/** Makes a store, and a backup of it that was made in the middle of its run. */
+async function makeBoth(before: Marks, after: Marks): Promise<{ path: string; backup: string }> {
+  const path = newPath()
+  const backup = join(dirname(newPath()), 'backup.db')
+  const store = await open(path)
+  await store.store.sealingKey(Buffer.from('of the store'))
+  await store.raise('/leased', terms('one'))
+  await raiseAll(store, before)
+  await store.backup(backup)
+  await raiseAll(store, after)
+  copyFileSync(`${path}-wal`, join(dirname(backup), 'fence.db-wal'))
+  await store.close(true)
+  return { path, backup }
+}
+
+/** Damages a store, or removes it, and leaves its `-wal` there. */
+function harm(path: string, backup: string, content: string | undefined): void {
+  if (content === undefined) rmSync(path)
+  else writeFileSync(path, content)
+  copyFileSync(join(dirname(backup), 'fence.db-wal'), `${path}-wal`)
+}
+
+async function marksOf(store: OpenFile): Promise<Marks> {
+  const rows = await store.store.list('', undefined, 1_000)
+  return Object.fromEntries(rows.map(({ scope, mark }) => [scope, formatToken(mark)]))
+}
+
+async function marksAt(path: string): Promise<Marks> {
+  const store = await open(path, { create: false })
+  const marks = await marksOf(store)
+  await store.close(true)
+  return marks
+}
+
+const restoreNow = (file: string, path: string) => restore(file, path, 0, () => undefined)
+
+describe('a restored store', () => {
+  test('keeps marks that are higher or newer, and ends leases and their tokens, every time', async () => {
+    const { path, backup } = await makeBoth({ '/a': '2', '/b': '2' }, { '/a': '3', '/c': '1' })
+    const keys = new Set(['of the store'])
+    for (const kept of [2, 2]) {
+      const restored = await restoreNow(backup, path)
+      const { aside } = restored
+      assert.ok(aside !== undefined)
+      assert.deepEqual([restored.marks, restored.kept, restored.isLossy], [3, kept, false])
+      const store = await open(path, { create: false })
+      assert.equal(store.leftBehind, false, 'a clean stop stays one')
+      assert.deepEqual(await marksOf(store), { '/a': '3', '/b': '2', '/c': '1', '/leased': '1' })
+      assert.deepEqual(await allLeases(store.store), [])
+      const key = `made anew ${keys.size}`
+      assert.equal(String(await store.store.sealingKey(Buffer.from(key))), key)
+      keys.add(key)
+      assert.equal(
+        formatToken((await store.raise('/leased', terms('one'))).mark ?? token('0')),
+        '2',
+      )
+      await store.raise('/leased', token('1'))
+      await store.close(true)
+      // For the next round.
+      const db = new Database(path)
+      db.exec("UPDATE marks SET number = 1 WHERE scope = '/leased'")
+      db.close()
+      const before = await open(aside)
+      assert.ok(keys.has(String(await before.store.sealingKey(Buffer.from('none')))))
+      await before.close(true)
+    }
+  })
+
+  test('has the marks of the backup if the store there began anew, with who raised them, and they count as spent', async () => {
+    const { backup } = await makeBoth({ '/a': '5', '/b': '5' }, {})
+    const path = newPath()
+    const fresh = await open(path)
+    await raiseAll(fresh, { '/a': '6', '/b': '1' })
+    await fresh.close(false)
+    const { marks, newest, kept, isLossy, problem } = await restoreNow(backup, path)
+    assert.deepEqual([marks, kept, isLossy, problem], [3, 1, true, undefined])
+    assert.ok(newest !== undefined && Math.abs(Date.now() - newest) < 60_000)
+    const store = await open(path)
+    assert.equal(store.leftBehind, true, 'what was under way in the store there')
+    const row = await store.store.read('/b')
+    assert.deepEqual([row?.mark, row?.raisedBy], [token('5'), 'somebody'])
+    assert.equal((await store.raise('/b', token('5'), { spentBy: 'x' })).spent, true)
+    assert.equal((await store.raise('/a', token('6'), { spentBy: 'x' })).spent, false)
+    await store.close(true)
+  })
+
+  test('replaces one that is damaged or gone, and keeps its files', async () => {
+    const marks = { '/a': '2' }
+    const { path, backup } = await makeBoth(marks, { '/a': '3' })
+    const wal = readFileSync(join(dirname(backup), 'fence.db-wal'))
+    for (const problem of ['damaged', 'missing', 'gone']) {
+      if (problem === 'gone') rmSync(path)
+      else harm(path, backup, problem === 'missing' ? undefined : NO_STORE)
+      const restored = await restoreNow(backup, path)
+      assert.deepEqual(
+        [restored.problem, restored.kept, restored.isLossy],
+        [problem === 'damaged' ? problem : 'missing', 0, true],
+      )
+      assert.equal(statSync(path).mode & 0o777, 0o600)
+      assert.deepEqual(await marksAt(path), { ...marks, '/leased': '1' })
+      const { aside } = restored
+      if (problem === 'gone') assert.equal(aside, undefined)
+      if (problem === 'missing') assert.deepEqual(readFileSync(`${aside}-wal`), wal)
+      if (problem === 'damaged') assert.ok(statSync(aside ?? '').isFile())
+    }
+    assert.equal(readdirSync(dirname(path)).filter((name) => name.includes('.new-')).length, 0)
+  })
+
+  test('keeps the marks of one that has lost its -wal', async () => {
+    const { path, backup } = await makeBoth({ '/a': '2' }, { '/a': '3', '/b': '1' })
+    const killed = await openApart(path)
+    await killed.raise('/lost', token('1'))
+    await killed.kill()
+    rmSync(`${path}-wal`)
+    const { problem, kept, isLossy } = await restoreNow(backup, path)
+    assert.deepEqual([problem, kept, isLossy], ['incomplete', 2, true])
+    assert.deepEqual(await marksAt(path), { '/a': '3', '/b': '1', '/leased': '1' })
+  })
+
+  test('from a read-only backup gives a writable store', async () => {
+    const { path, backup } = await makeBoth({ '/a': '2' }, {})
+    rmSync(path)
+    chmodSync(backup, 0o400)
+    await restoreNow(backup, path)
+    assert.equal(statSync(path).mode & 0o777, 0o600)
+    assert.deepEqual(await marksAt(path), { '/a': '2', '/leased': '1' })
+  })
+
+  test('whose last run is unknown waits until the writes of that have settled', async () => {
+    const { path, backup } = await makeBoth({ '/a': '2' }, {})
+    rmSync(path)
+    const said: string[] = []
+    const since = performance.now()
+    const restoring = restore(backup, path, 300, (message) => said.push(message))
+    assert.equal(statSync(path).size, 0, 'a proxy that starts meanwhile must not create a store')
+    await restoring
+    assert.ok(performance.now() - since >= 299)
+    assert.match(said.join(), /is missing; waits 300ms, until its last writes have settled/)
+    assert.equal((await open(path)).leftBehind, false)
+  })
+
+  test(
+    'keeps its owner when another user restores it',
+    { skip: process.getuid?.() !== 0 },
+    async () => {
+      const { backup } = await makeBoth({ '/a': '2' }, {})
+      const path = newPath()
+      chmodSync(folder, 0o755)
+      const { chownSync } = await import('node:fs')
+      chownSync(dirname(path), 65534, 65534)
+      await restoreNow(backup, path)
+      const store = await openApart(path, { uid: 65534 })
+      assert.equal((await store.read('/a'))?.mark, token('2'))
+    },
+  )
+})
+
+describe('nothing is restored, and nothing changes', () => {
+  /** What stands in the folder of the store. */
+  const contentOf = (path: string) =>
+    readdirSync(dirname(path)).map((name) => [
+      name,
+      readFileSync(join(dirname(path), name), 'latin1'),
+    ])
+
+  test('if the store is in use', async () => {
+    const { path, backup } = await makeBoth({ '/a': '2' }, {})
+    const other = await openApart(path)
+    await assert.rejects(restoreNow(backup, path), /in use by another process/)
+    assert.equal((await other.raise('/a', token('3'))).mark, token('3'))
+    assert.deepEqual(readdirSync(dirname(path)).sort(), ['fence.db', 'fence.db-wal'])
+  })
+
+  test('if the file is no whole backup', async () => {
+    const { path, backup } = await makeBoth(
+      Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`/jobs/${i}`, '1'])),
+      {},
+    )
+    const before = contentOf(path)
+    const file = join(dirname(backup), 'other.db')
+    const change = (sql: string) => {
+      copyFileSync(backup, file)
+      const db = new Database(file)
+      db.exec(sql)
+      db.close()
+    }
+    const cases: [() => void, RegExp][] = [
+      [() => undefined, /there is no file .*other\.db; name a backup/],
+      [
+        () => writeFileSync(file, ''),
+        /other\.db is damaged, or is not a backup of a store; nothing was changed/,
+      ],
+      [() => writeFileSync(file, 'x'.repeat(9_000)), /other\.db is damaged/],
+      [
+        () => {
+          copyFileSync(backup, file)
+          truncateSync(file, statSync(file).size - 4096)
+        },
+        /other\.db is damaged/,
+      ],
+      [
+        () => change('PRAGMA application_id = 1'),
+        /other\.db is not a backup of a store of fencing-proxy/,
+      ],
+      [() => change('PRAGMA user_version = 99'), /other\.db is of a version .* does not know/],
+      [() => change('UPDATE run SET complete = 0'), /other\.db lacks the newest marks/],
+    ]
+    for (const [make, expected] of cases) {
+      make()
+      await assert.rejects(restoreNow(file, path), (error) => {
+        assert.ok(error instanceof StoreError)
+        assert.match(error.message, expected)
+        return true
+      })
+      assert.deepEqual(contentOf(path), before)
+    }
+  })
+
+  test('over a file of another program', async () => {
+    const { backup } = await makeBoth({ '/a': '2' }, {})
+    const path = newPath()
+    const db = new Database(path)
+    db.exec('CREATE TABLE t (x)')
+    db.close()
+    const before = contentOf(path)
+    await assert.rejects(restoreNow(backup, path), /is not a store of fencing-proxy, and is left/)
+    assert.deepEqual(contentOf(path), before)
+  })
+})
+
+describe('a restore that is killed', () => {
+  const KILLED = new URL('./restore-killed.js', import.meta.url)
+  /** Before which of its files gets a name. */
+  const states: Record<string, number[]> = {
+    whole: [2],
+    damaged: [2, 3],
+    'gone without its -wal': [2, 3],
+  }
+  for (const [state, steps] of Object.entries(states)) {
+    test(`over a store that is ${state} leaves the old one or the new one, and can be repeated`, async () => {
+      const { path, backup } = await makeBoth({ '/a': '2' }, {})
+      const marks = await marksAt(path)
+      if (state !== 'whole') harm(path, backup, state === 'damaged' ? NO_STORE : undefined)
+      const dieAt = async (step: number) => {
+        const copy = newPath()
+        for (const name of readdirSync(dirname(path))) {
+          copyFileSync(join(dirname(path), name), join(dirname(copy), name))
+        }
+        const child = fork(KILLED, [backup, copy, String(step)])
+        assert.deepEqual(await once(child, 'exit'), [null, 'SIGKILL'])
+        // The proxy would make a store if there was none.
+        const opening = open(copy)
+        if (state === 'whole') await (await opening).close(true)
+        else await assert.rejects(opening, StoreError)
+        await restoreNow(backup, copy)
+        assert.deepEqual(await marksAt(copy), marks)
+      }
+      await Promise.all(steps.map(dieAt))
+    })
+  }
+})
+
+describe('a proxy with its backup', () => {
+  const run = (...args: string[]): Promise<{ code: number; stderr: string }> =>
+    new Promise((resolve) => {
+      execFile(process.execPath, [CLI, ...args], { timeout: 60_000 }, (error, _, stderr) =>
+        resolve({ code: error === null ? 0 : Number(error.code), stderr }),
+      )
+    })
+
+  /** Takes a lease, and gives it back. */
+  async function acquire({ port }: Started): Promise<string> {
+    const { lease, token: given } = await leased(port, {
+      scope: '/jobs/17',
+      ttl: '60s',
+      holder: 'worker',
+    })
+    assert.equal((await release(port, lease)).status, 204)
+    return given
+  }
+
+  async function stop(proxy: Started): Promise<void> {
+    proxy.child.kill('SIGTERM')
+    assert.equal((await proxy.ended).code, 0)
+  }
+
+  test('a token that was issued after the backup never passes again, whether the store is there or lost', async (t: TestContext) => {
+    const where = dirname(newPath())
+    const path = join(where, 'fence.db')
+    const backup = join(dirname(newPath()), 'backup.db')
+    const { url } = await startUpstream(t)
+    const start = () =>
+      startProgram(t, url, { folder: where, settings: { leases: {}, fence: { settle: '100ms' } } })
+    const restoreIt = () => run('restore', backup, '--config', join(where, 'config.json'))
+
+    const first = await open(path)
+    await first.raise('/jobs/17', token('1'))
+    await first.backup(backup)
+    await first.close(true)
+
+    let proxy = await start()
+    const old = [await acquire(proxy), await acquire(proxy)]
+    assert.deepEqual(old.map(numberOf), ['2', '3'])
+    const inUse = await restoreIt()
+    assert.equal(inUse.code, 1)
+    assert.match(inUse.stderr, /in use by another process/)
+    await stop(proxy)
+
+    for (const isLost of [false, true]) {
+      if (isLost) rmSync(path)
+      const { code, stderr } = await restoreIt()
+      assert.equal(code, 0, stderr)
+      assert.match(stderr, isLost ? /LOST: marks that rose after 20.* UTC/ : /no mark was lost/)
+      assert.doesNotMatch(stderr, /\n\s+at /)
+      proxy = await start()
+      const current = await acquire(proxy)
+      assert.equal(numberOf(current), isLost ? '2' : '4')
+      for (const each of old) {
+        const { status, body } = await write(proxy.port, each)
+        assert.ok(status === 403 || status === 409, `${each}: ${status} ${body}`)
+      }
+      assert.equal((await write(proxy.port, current)).status, 200)
+      await stop(proxy)
+    }
+  })
+
+  test('the command warns that a lost mark lets a stale bare token pass', async (t) => {
+    const { path, backup } = await makeBoth({ '/jobs/17': '1' }, { '/jobs/17': '2' })
+    const settings = { leases: {}, legacy: ['bare-tokens' as const], fence: { settle: '100ms' } }
+    const { url } = await startUpstream(t)
+    const start = () => startProgram(t, url, { folder: dirname(path), settings })
+    const before = await start()
+    assert.equal((await write(before.port, 1)).status, 409)
+    await stop(before)
+    rmSync(path)
+    const { stderr } = await run('restore', backup, '--config', join(dirname(path), 'config.json'))
+    const after = await start()
+    assert.equal((await write(after.port, 1)).status, 200)
+    await stop(after)
+    assert.match(stderr, /legacy: \[bare-tokens\].*old holders can write/)
+    assert.doesNotMatch(stderr, /none of their tokens/)
+  })
+
+  test('where replicas share the store, the command names the tool for it', async () => {
+    const settings = {
+      upstream: { url: 'http://h' },
+      routes: [{ path: '/a' }],
+      fence: { settle: '1s' },
+    }
+    const cases: [object, RegExp][] = [
+      [{ type: 'postgres' }, /PostgreSQL.* pg_restore .*store resume --generation N/],
+      [
+        { type: 'etcd', endpoints: ['http://h:1'] },
+        /etcd.* etcdutl snapshot restore.*store resume/,
+      ],
+    ]
+    const tell = async ([store, expected]: [object, RegExp]) => {
+      const file = join(dirname(newPath()), 'config.json')
+      writeFileSync(file, JSON.stringify({ ...settings, store }))
+      const { code, stderr } = await run('restore', file, '--config', file)
+      assert.equal(code, 2)
+      assert.match(stderr, expected)
+    }
+    await Promise.all(cases.map(tell))
+  })
+})

@@ -1,0 +1,71 @@
+/** `store resume` on SQLite, with the built program. */
+import assert from 'node:assert/strict'
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { acquire, leased, renew } from '../../core/lease/asks.ts'
+import { RESUME, resultsOf, siteOf, stop } from './resuming.ts'
+
+test('after a loss, old tokens pass in no scope, but a running proxy has to stop first', async (t) => {
+  const site = await siteOf(t)
+  const first = await site.start({ token: { max: 1000 } })
+  assert.deepEqual(await resultsOf(first, '42', 17, 18), ['accepted', 'accepted'])
+  // The lock on the file does not show this proxy any more.
+  for (const name of ['fence.db', 'fence.db-wal']) rmSync(join(site.folder, name))
+  const refused = await site.run(RESUME)
+  assert.equal(refused.code, 1)
+  assert.match(refused.stderr, /a proxy is running in .* Nothing was changed/)
+  await first.kill()
+
+  const [needs = '', ...rest] = (await site.succeed(RESUME)).split('\n')
+  assert.match(
+    needs,
+    /the workers and token\.max need generation 1\..* token\.max is 1000, and refuses/,
+  )
+  assert.match(rest.join(), /a new one was created.*waits 100ms.*below 1 are refused/)
+  const second = await site.start()
+  assert.deepEqual(await resultsOf(second, '1.43', 17), ['accepted'])
+  assert.deepEqual(await resultsOf(second, '41', 17, 18, 19), ['stale', 'stale', 'stale'])
+  assert.deepEqual(second.events('unclean_start'), [])
+})
+
+test('no lease from before passes, sealed or bare, and a lower generation is not taken in silence', async (t) => {
+  const site = await siteOf(t)
+  const settings = { leases: {}, legacy: ['bare-tokens' as const] }
+  const first = await site.start(settings)
+  const old = await leased(first.port, { scope: '/jobs/17', ttl: '1h' })
+  await stop(first)
+  await site.succeed(['store', 'resume', '--generation', '2'])
+  assert.match(await site.succeed(RESUME), /an earlier resume has set generation 2/)
+
+  const second = await site.start(settings)
+  assert.deepEqual(await resultsOf(second, old.token, 17), ['stale'])
+  assert.deepEqual(await resultsOf(second, old.number, 17, 18), ['stale', 'stale'])
+  assert.equal((await renew(second.port, old.lease)).status, 410)
+  for (const job of [17, 18]) {
+    const { token, number } = await leased(second.port, { scope: `/jobs/${job}` })
+    assert.deepEqual([number, await resultsOf(second, token, job)], ['2.1', ['accepted']])
+  }
+})
+
+test('a prune does not warn of a change of the format that the resume has made', async (t) => {
+  const site = await siteOf(t)
+  const prune = ['prune', '/', '--unused-for', '1h']
+  await stop(await site.start({ leases: {} }))
+  assert.match(await site.succeed(prune), /changes its format/)
+  await site.succeed(RESUME)
+  assert.equal(await site.succeed(prune), '')
+})
+
+test('after a kill during the wait, a proxy admits no write and grants no lease until it has waited itself', async (t) => {
+  const site = await siteOf(t)
+  await stop(await site.start())
+  await site.interruptResume()
+
+  const external = await site.start()
+  for (const token of ['41', '1.1'])
+    assert.deepEqual(await resultsOf(external, token, 17), ['unavailable'])
+  await stop(external)
+  const leasing = await site.start({ leases: {} })
+  assert.equal((await acquire(leasing.port, { scope: '/jobs/17' })).status, 503)
+})
