@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs'
 
-/** The entry points of the worker threads. */
+/** The entry points of the worker threads. Both builds put them at these paths, which never change. */
 export const SQLITE_WORKER = new URL('../store/sqlite/worker.js', import.meta.url)
 export const HISTORY_WORKER = new URL('../telemetry/history/worker.js', import.meta.url)
 

@@ -29,7 +29,7 @@ interface Entry {
   readonly contentType?: string
 }
 
-/** A refusal's response, and its events in each scope that caused it. `src/telemetry/proxy/` applies this. */
+/** A refusal's response, and its events in each scope that caused it. */
 export interface RefusalEntry extends Entry {
   readonly history: RefusalEvent | undefined
   readonly log: RefusalEvent | undefined

@@ -20,3 +20,27 @@ test('a literal may be spread only under a condition', async () => {
   }
   assert.deepEqual(await lint('run({ ...(a && { a }) }, ...(b ? [b] : []), ...[c].flat())'), [])
 })
+
+test('the core imports no store driver, no diagnostics, no telemetry and no tool', async () => {
+  const imports = new ESLint({
+    ruleFilter: ({ ruleId }) => ['imports/direction', 'no-restricted-imports'].includes(ruleId),
+    // These rules need no types.
+    overrideConfig: { languageOptions: { parserOptions: { project: false } } },
+  })
+  const isAllowed = async (folder: string, target: string) => {
+    const filePath = `src/core/${folder}/sample.ts`
+    const results = await imports.lintText(`import type {} from '${target}'`, { filePath })
+    return results.every(({ messages }) => messages.length === 0)
+  }
+  const outside = ['stores', 'diagnostics', 'telemetry', 'admin', 'server', 'openapi', 'run', 'cli']
+  const forbidden = [
+    ...outside.map((name) => `../../${name}/a.ts`),
+    'better-sqlite3',
+    'prom-client',
+  ]
+  for (const folder of ['store', 'fence', 'routing', 'lease', 'proxy']) {
+    assert.equal(await isAllowed(folder, '../../base/token.ts'), true)
+    for (const target of forbidden) assert.equal(await isAllowed(folder, target), false, target)
+  }
+  assert.equal(await isAllowed('fence', '../proxy/write.ts'), false)
+})
