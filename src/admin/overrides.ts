@@ -42,7 +42,7 @@ export class Overrides {
     this.#dependencies = dependencies
   }
 
-  override(request: OverrideRequest): Promise<Raised | Problem> {
+  async override(request: OverrideRequest): Promise<Raised | Problem> {
     const doing = this.#override(request).catch((error: unknown) => {
       if (!(error instanceof StoreError)) throw error
       return { ...STORE_TIMEOUT, detail: `${capitalized(error.message)}. ${MAYBE}` }
