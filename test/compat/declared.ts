@@ -58,8 +58,10 @@ function eventsOf(checker: ts.TypeChecker, node: ts.ObjectLiteralExpression): Na
   // No log line holds a request. In 0.3.0, an internal object has one beside its `event`.
   if (keys.includes('request')) return []
   keys.push(...lazyKeysOf(checker, node.parent))
+  const { parent } = node
   const isNoted =
-    ts.isCallExpression(node.parent) && /\bnote$/.test(node.parent.expression.getText())
+    (ts.isCallExpression(parent) && /\bnote$/.test(parent.expression.getText())) ||
+    (ts.isVariableDeclaration(parent) && parent.type?.getText() === 'NewEvent')
   const kind =
     isNoted || /\/history\/\w+\.ts$/.test(node.getSourceFile().fileName) ? 'history' : 'event'
   // The throttled log adds the client's address later.

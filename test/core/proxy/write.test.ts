@@ -47,8 +47,7 @@ async function start(overrides: object = {}) {
     routes: { checkLooseNames: ignore },
     upstream,
   }
-  const report = {
-    senderOf: () => ({}),
+  const events = {
     waiting: () => ignore,
     inFlight: ignore,
     exchanged: ignore,
@@ -57,7 +56,8 @@ async function start(overrides: object = {}) {
     fence,
     barrier,
     openWrites,
-    report,
+    events,
+    clients: { of: () => ({}) },
     renames: { holdsAny: () => false },
     settleTime: { covers: () => true },
     isDisputed: () => false,
@@ -66,7 +66,12 @@ async function start(overrides: object = {}) {
 
   async function write(token: number) {
     const res = new EventEmitter()
-    const request: object = { req: { socket: new EventEmitter() }, res, framing: { kind: 'none' } }
+    const request: object = {
+      req: { socket: new EventEmitter() },
+      res,
+      target: SCOPE,
+      framing: { kind: 'none' },
+    }
     const plan: object = {
       claims: [{ scope: SCOPE, token: BigInt(token), route: 'source' }],
       rules: { settle: settleFor(50) },

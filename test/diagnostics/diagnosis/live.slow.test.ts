@@ -57,7 +57,7 @@ for (const [name, tokens] of Object.entries(TOO_HIGH)) {
     const { title, verdict, advice } = await look(proxy)
     assert.equal(title, 'A mark seems too high.')
     assert.match(verdict, /^The mark seems too high/)
-    assert.match(advice, /reset --yes \/jobs\/17 TOKEN.*token\.max/)
+    assert.match(advice, /generation.*never issued.*token\.max.*reset --yes \/jobs\/17 TOKEN/)
     const lastsMinutes = name === 'ever new timestamps' ? 0 : 25 * 60
     assert.notEqual((await look(proxy, lastsMinutes * MINUTE)).highMark, undefined)
     assert.equal((await look(proxy, 27 * 60 * MINUTE)).highMark, undefined)
