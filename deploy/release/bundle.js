@@ -8,6 +8,7 @@
 import { execFileSync } from 'node:child_process'
 import { realpathSync } from 'node:fs'
 import { chmod, copyFile, readFile, readdir, rm, writeFile } from 'node:fs/promises'
+import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'esbuild'
 
@@ -58,6 +59,21 @@ const quietYaml = {
   setup({ onLoad }) {
     onLoad({ filter: /\byaml.dist.*(composer|parser)\.js$/ }, async ({ path }) => ({
       contents: (await readFile(path, 'utf8')).replace(/\w+\.env\.LOG_(STREAM|TOKENS)/g, 'false'),
+    }))
+  },
+}
+
+/**
+ * Leaves out of the page what it imports, but does not use. A topic of the findings has its rules beside its words,
+ * and only the rules need the rest of the proxy, and Node.
+ */
+const onlyWhatIsUsed = {
+  name: 'only-what-is-used',
+  setup({ onResolve }) {
+    onResolve({ filter: /^node:/ }, ({ path }) => ({ path, external: true, sideEffects: false }))
+    onResolve({ filter: /^\..*\.ts$/ }, ({ path, resolveDir }) => ({
+      path: resolve(resolveDir, path),
+      sideEffects: false,
     }))
   },
 }
@@ -132,6 +148,7 @@ export async function bundlePage(outdir) {
     target: ['chrome120', 'firefox125', 'safari17.4'],
     loader: { '.woff2': 'file' },
     assetNames: '[name]',
+    plugins: [onlyWhatIsUsed],
   })
   for (const file of ['index.html', 'icon.svg']) {
     await copyFile(new URL(`src/diagnostics/ui/${file}`, root), new URL(`${outdir}/${file}`, root))

@@ -2,7 +2,9 @@ import { logFailure } from '../telemetry/failure.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
-import type { EmbeddedStore, Store } from '../core/store/store.ts'
+import { NoResponseYet } from '../core/fence/replica/health.ts'
+import { LockedError, LostMarksError, type EmbeddedStore, type Store } from '../core/store/store.ts'
+import { LASTING_MS, type Trouble, type TroubleCode } from '../diagnostics/trouble.ts'
 import type { Marks } from './queries/marks.ts'
 import type { Problem } from '../diagnostics/views.ts'
 
@@ -35,7 +37,7 @@ export interface ProbeResponse {
 export function createProbes(dependencies: ProbeDependencies): ReadonlyMap<string, Probe> {
   const { store, replica, metrics, unready, listening } = dependencies
   return new Map<string, Probe>([
-    ['/healthz', () => json(200, { status: 'ok', trouble: problemOf(dependencies) })],
+    ['/healthz', () => json(200, { status: 'ok', trouble: problemOf(dependencies)?.text })],
     [
       '/readyz',
       () => {
@@ -44,9 +46,10 @@ export function createProbes(dependencies: ProbeDependencies): ReadonlyMap<strin
         // A wrong address or password of a shared store has to stop a rollout while older replicas still work.
         // While an SQLite store is locked, its clients belong to the proxy that has it.
         if (!replica.status.hasBegun && (!isEmbedded(store) || store.isLocked === true)) {
-          return json(503, { status: 'waiting for the store', reason: replica.status.lastError })
+          const reason = replica.status.lastError.message
+          return json(503, { status: 'waiting for the store', reason })
         }
-        return json(200, { status: 'ready', trouble: problemOf(dependencies) })
+        return json(200, { status: 'ready', trouble: problemOf(dependencies)?.text })
       },
     ],
     [
@@ -72,22 +75,40 @@ export function problemOf({
   stopping,
   replica,
   marks,
-}: Pick<ProbeDependencies, 'stopping' | 'replica' | 'marks'>): string | undefined {
-  if (stopping()) return 'the proxy is stopping, and refuses new requests'
-  return storeTroubleOf(replica, marks.trouble)
+}: Pick<ProbeDependencies, 'stopping' | 'replica' | 'marks'>): Trouble | undefined {
+  if (stopping()) return { code: 'stop', text: 'the proxy is stopping, and refuses new requests' }
+  const { trouble: text, isSlow } = marks
+  if (text === undefined) return storeTroubleOf(replica)
+  return storeTroubleOf(replica, { code: isSlow ? 'slow' : 'error', text })
 }
 
-/** `readTrouble`: why the last query of the admin API has failed, if it has. */
-export function storeTroubleOf(replica: Replica, readTrouble?: string): string | undefined {
-  if (!replica.status.hasBegun) {
-    return `the proxy waits for the store, and refuses writes until it responds: ${replica.status.lastError}`
+/** `ofRead`: why the last query of the admin API has failed, if it has. */
+export function storeTroubleOf(replica: Replica, ofRead?: Trouble): Trouble | undefined {
+  const { hasBegun, lastError, silentMs } = replica.status
+  if (!hasBegun || !replica.isValid) {
+    const refusal = hasBegun
+      ? 'writes are refused until the store responds'
+      : 'the proxy waits for the store, and refuses writes until it responds'
+    return { code: codeOf(lastError, hasBegun), text: `${refusal}: ${lastError.message}` }
   }
-  if (!replica.isValid)
-    return `writes are refused until the store responds: ${replica.status.lastError}`
-  const why = replica.failure ?? readTrouble
-  return why === undefined
-    ? undefined
-    : `new owners are refused until the store works again: ${why}`
+  const { failure } = replica
+  const delay = silentMs < LASTING_MS ? 'slow' : 'silent'
+  const cause: Trouble | undefined =
+    failure === undefined ? ofRead : { code: silentMs > 0 ? delay : 'error', text: failure }
+  return (
+    cause && { ...cause, text: `new owners are refused until the store works again: ${cause.text}` }
+  )
+}
+
+function codeOf(error: Error, hasBegun: boolean): TroubleCode {
+  if (error instanceof LostMarksError) return 'marks_lost'
+  if (error instanceof NoResponseYet) return hasBegun ? 'silent' : 'start'
+  return error instanceof LockedError ? 'handover' : 'error'
+}
+
+/** The fields of a replica's report. */
+export function reportStore(trouble: Trouble | undefined) {
+  return { storeTrouble: trouble?.text, storeCode: trouble?.code }
 }
 
 /** Logs an unexpected error, and returns the response for the client. */

@@ -10,7 +10,10 @@ import type { Log } from './log.ts'
 export interface Condition extends Definition {
   /** The event of its log line. */
   readonly event: string
+  /** Absent up to 0.4.0. For a few codes, the table of remedies has complete commands. */
+  readonly code?: string
   readonly cause: string
+  readonly command?: string | undefined
   readonly since: number
 }
 
@@ -18,7 +21,7 @@ interface Definition {
   readonly severity: 'action' | 'warning' | 'note'
   /** One short sentence. */
   readonly summary: string
-  /** What to do, in one sentence, and then what else to know. */
+  /** What to do. */
   readonly remedy: string
 }
 
@@ -44,7 +47,7 @@ const CONDITIONS = {
     severity: 'action',
     summary: 'Scopes have new names, and old owners can write again.',
     remedy:
-      'Restore the earlier routes, or raise each new scope to the old mark with "fencing-proxy raise SCOPE TOKEN". See "Changing scope names" in the manual.',
+      'Restore the earlier routes, or raise each new scope to the old mark. See "Changing scope names" in the manual.',
   },
   storeAtRisk: {
     severity: 'warning',
@@ -187,6 +190,8 @@ interface Details {
   readonly subject?: string | undefined
   /** What `status` says, if the message is incomplete without the fields of the line. */
   readonly cause?: string
+  /** The command of the remedy, if the cause decides it. */
+  readonly command?: string | undefined
   /** By default, the time when it was raised. */
   readonly since?: number
   /** Writes the line. By default, it is a plain warning. */
@@ -217,13 +222,13 @@ export class Conditions {
 
   /** Logs the line, and reports the condition until it is cleared. */
   raise(code: ConditionCode, line: Line, message: string, details: Details = {}): void {
-    const { subject = '', cause = message, write } = details
+    const { subject = '', cause = message, command, write } = details
     if (write === undefined) this.log.warn(line, message)
     else write(line, message)
     const { expires, ...definition }: Rule = CONDITIONS[code]
     const [key, now] = [`${code} ${subject}`, Date.now()]
     const since = details.since ?? this.#raised.get(key)?.condition.since ?? now
-    const condition = { event: line.event, ...definition, cause, since }
+    const condition = { event: line.event, code, ...definition, cause, command, since }
     this.#raised.set(key, { code, condition, endsAt: expires ? now + NIGHTLY_MS : Infinity })
   }
 

@@ -65,7 +65,9 @@ export class Recording {
       this.refresh(CHECK_WITHIN_MS),
       within(clock, CHECK_WITHIN_MS, this.marks.sample()),
     ])
-    return { ...this.known(), historyTrouble: isComplete ? this.#keeper?.trouble : SLOW }
+    if (!isComplete) return { ...this.known(), historyTrouble: SLOW, historyCode: 'slow' }
+    const historyTrouble = this.#keeper?.trouble
+    return { ...this.known(), ...(historyTrouble && { historyTrouble, historyCode: 'error' }) }
   }
 
   /** Checks what may have changed without an event at this replica. Waits at most `withinMs`. */

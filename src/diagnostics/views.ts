@@ -137,7 +137,18 @@ export interface Overview {
   readonly routes: readonly RouteView[]
   /** The declared names in use, the most recently used first. Absent if no route has `declare`. */
   readonly names?: readonly NameView[] | undefined
+  /** Absent up to 0.4.0. */
+  readonly refused?: RefusedRequests | undefined
   readonly launch?: Launch | undefined
+}
+
+/** The requests of the last 26 hours that were refused for anything but a stale token or a held lease. */
+export interface RefusedRequests {
+  /** Invalid requests count too. */
+  readonly writes: number
+  readonly leases: number
+  /** The first few names that were not allowed. */
+  readonly names: readonly string[]
 }
 
 /** How the responding proxy was started. It has no credential. */

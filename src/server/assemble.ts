@@ -1,11 +1,11 @@
 /** Constructs the components and connects them. `lifecycle.ts` starts and stops them. */
-import { countFindings } from '../diagnostics/findings/metric.ts'
+import { countFindings } from '../diagnostics/findings/conclude.ts'
 import { Overrides } from '../admin/overrides.ts'
 import { PeerClient } from '../admin/peers/client.ts'
 import { PeerEndpoint } from '../admin/peers/endpoint.ts'
 import { LiveScopes } from '../admin/peers/live.ts'
 import { Local } from '../admin/peers/local.ts'
-import { isEmbedded, storeTroubleOf } from '../admin/probes.ts'
+import { isEmbedded, reportStore, storeTroubleOf } from '../admin/probes.ts'
 import { createAdmin } from '../admin/server.ts'
 import type { Invocation } from '../admin/queries/launch.ts'
 import type { Reloaded } from '../diagnostics/views.ts'
@@ -93,7 +93,7 @@ export async function assemble(config: Config, build: Builders, host: Host) {
       await recording.refresh(COUNT_WITHIN_MS)
       const { config, routes } = settings.current
       const fencing = reportFencing(settings.current.fencing, performance.now())
-      const reports = [{ ...recording.known(), storeTrouble: storeTroubleOf(replica), fencing }]
+      const reports = [{ ...recording.known(), ...reportStore(storeTroubleOf(replica)), fencing }]
       const { settlingMs } = replica.status
       return countFindings({ now: Date.now(), config, routes, reports, settlingMs })
     },
@@ -303,7 +303,7 @@ function createAdminApi(
   })
   const report = async () => ({
     ...(await recording.report()),
-    storeTrouble: storeTroubleOf(replica),
+    ...reportStore(storeTroubleOf(replica)),
     fencing: reportFencing(settings.current.fencing, performance.now()),
   })
   const live = new LiveScopes(barrier, replica.status, leases, clock)

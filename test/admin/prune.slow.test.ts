@@ -1,7 +1,8 @@
 /** `POST /prune` with `below`, on real histories. `test/stores/prune-below.ts` has the rules of the floor. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { describeFinding } from '../../src/diagnostics/status/finding-text.ts'
+import { kindOf } from '../../src/diagnostics/findings/kinds.ts'
+import { describeStatus } from '../../src/diagnostics/status/status.ts'
 import type { Overview, ScopeView } from '../../src/diagnostics/views.ts'
 import type { Token } from '../../src/base/token.ts'
 import type { Builders } from '../../src/server/builders.ts'
@@ -166,7 +167,9 @@ async function afterPrune(t: TestContext, overrides?: Overrides) {
   const finding = async () => {
     const overview = await getJson<Overview>(staged.proxy(), '/overview')
     const found = overview.findings.find((one) => one.kind === 'below_floor')
-    return found && `${found.severity}: ${describeFinding(found, overview).title}`
+    return (
+      found && `${found.severity}: ${kindOf(found).describe(found, overview, Date.now()).title}`
+    )
   }
   return { ...staged, finding }
 }
@@ -218,9 +221,9 @@ test('status does not advise a reset while the floor refuses all writes', async 
   for (let job = 101; job <= 130; job++) await send(job, 1)
   const overview = await getJson<Overview>(proxy(), '/overview')
   assert.ok(overview.findings.some(({ kind }) => kind === 'writes_refused'))
-  const advice = JSON.stringify(overview.findings.map((one) => describeFinding(one, overview)))
+  const advice = JSON.stringify(describeStatus(overview).advice)
   assert.match(advice, /higher generation/)
-  assert.doesNotMatch(advice, /reset the marks/)
+  assert.doesNotMatch(advice, /reset it|--yes/)
 })
 
 test('below_floor also reports what an observed route would refuse', async (t) => {

@@ -40,7 +40,7 @@ test('a replica that was running before refuses writes once the migration has st
   assert.equal(replica.isValid, true)
   await pass(STALLED_MS)
   assert.equal(replica.isValid, false)
-  assert.match(replica.status.lastError, /store migrate --from/)
+  assert.match(replica.status.lastError.message, /store migrate --from/)
   await migrate(from, store, 0, ignore)
   await pass(1_000)
   assert.equal(replica.isValid, true)
@@ -54,7 +54,7 @@ test('a replica that starts afterwards opens no session', async () => {
   const settings = { sessionTtlMs: 5_000, settleMs: 0 }
   const replica = new Replica(store, settings, new ManualClock(), events)
   void replica.start({ wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore })
-  await until(() => replica.status.lastError.includes('store migrate --from'))
+  await until(() => replica.status.lastError.message.includes('store migrate --from'))
   assert.equal(replica.isValid, false)
   assert.equal((await store.inspect()).sessions.length, 1)
 })

@@ -1,6 +1,7 @@
 import { resultWithin, within, type Clock } from '../../base/clock.ts'
 import {
   HistoryError,
+  SlowHistoryError,
   type History,
   type HistoryEntry,
   type HistoryQuery,
@@ -66,7 +67,7 @@ export class Local implements Replies {
   async history(query: HistoryQuery): Promise<HistoryEntry[]> {
     const finding = this.#history.find(query)
     const found = await resultWithin(this.#clock, HISTORY_WITHIN_MS, finding, undefined)
-    if (found === undefined) throw new HistoryError(SLOW)
+    if (found === undefined) throw new SlowHistoryError(SLOW)
     return found
   }
 

@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
-import type { Failure } from '../../diagnostics/findings/sources.ts'
+import type { Failure } from '../../diagnostics/findings/topics/sources.ts'
 
 const LOOK_AGAIN_MS = 3_000
 

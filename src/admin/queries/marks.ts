@@ -28,6 +28,11 @@ export class Marks {
     return this.#problem
   }
 
+  /** Whether the last query has timed out. */
+  get isSlow(): boolean {
+    return this.#problem === SILENT
+  }
+
   /** The marks of these scopes, as far as they have any. */
   async read(scopes: readonly string[]): Promise<StoreResult<ReadonlyMap<string, MarkRow>>> {
     if (scopes.length === 0) return { response: new Map() }

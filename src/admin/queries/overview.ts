@@ -7,19 +7,20 @@ import { longestWaitMs } from '../../config/settle.ts'
 import type { Routes } from '../../core/routing/route.ts'
 import {
   HistoryError,
+  SlowHistoryError,
   type HistoryEntry,
   type HistoryEvent,
 } from '../../diagnostics/history/history.ts'
 import { highMarkOf, suspectsIn } from '../../diagnostics/diagnosis/high-mark.ts'
 import { conclude } from '../../diagnostics/findings/conclude.ts'
-import type { Evidence } from '../../diagnostics/findings/evidence.ts'
-import { listDeclaredNames } from '../../diagnostics/findings/names.ts'
+import type { Evidence, ReplicaReport } from '../../diagnostics/findings/evidence.ts'
+import { listDeclaredNames } from '../../diagnostics/findings/topics/names.ts'
 import { createRouteTable } from '../../diagnostics/findings/route-table.ts'
-import { failuresIn } from '../../diagnostics/findings/sources.ts'
+import { failuresIn } from '../../diagnostics/findings/topics/sources.ts'
 import { classifyStale, isUndoneBy } from '../../diagnostics/findings/wrong-marks.ts'
 import { askAll, type PeerClient } from '../peers/client.ts'
 import type { Replies } from '../peers/local.ts'
-import { problemOf, reportFailure, type ProbeDependencies } from '../probes.ts'
+import { problemOf, reportFailure, reportStore, type ProbeDependencies } from '../probes.ts'
 import { MOST_BUSY, type Overview, type ScopeView } from '../../diagnostics/views.ts'
 import { withHolders } from './compose.ts'
 import type { LastingFailures } from './lasting.ts'
@@ -86,8 +87,8 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
       replica === undefined
         ? {
             ...response,
-            storeTrouble: trouble,
-            historyTrouble: response.historyTrouble ?? lately.trouble,
+            ...reportStore(trouble),
+            ...(response.historyTrouble === undefined && lately.trouble),
           }
         : { ...response, replica },
     ),
@@ -115,7 +116,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     now: new Date(evidence.now).toISOString(),
     version: version(),
     upstream: formatUpstream(config),
-    ...(trouble !== undefined && { trouble }),
+    ...(trouble !== undefined && { trouble: trouble.text }),
     total,
     leases: config.leases !== undefined,
     settings,
@@ -139,13 +140,14 @@ type Lately = Awaited<ReturnType<typeof readLately>>
 /** Each kind has a query of its own, so that a frequent one cannot displace the others. */
 async function readLately({ scopes, config }: OverviewDependencies) {
   const now = Date.now()
-  let trouble: string | undefined
+  let trouble: Pick<ReplicaReport, 'historyTrouble' | 'historyCode'> | undefined
   const find = (events: readonly HistoryEvent[], periodMs = RECENT_MS, limit = 10 * MAX_RECENT) =>
     scopes
       .history({ events, since: Math.max(0, now - periodMs), limit })
       .catch((error: unknown) => {
         if (!(error instanceof HistoryError)) throw error
-        trouble = error.message
+        const historyCode = error instanceof SlowHistoryError ? 'slow' : 'error'
+        trouble = { historyTrouble: error.message, historyCode }
         return [] as HistoryEntry[]
       })
   const [blocked, stale, resets, refused, manual, owners, passed, slow] = await Promise.all([

@@ -78,9 +78,9 @@ export function addConsoleCommands(program: Command, host: Host): void {
   const withJson = (command: Command) =>
     command.option('--json', "print the proxy's response as JSON")
 
-  withJson(add('status', STATUS, STATUS_HELP)).action((flags: Flags) =>
-    run(host, flags, (it) => status(it, flags)),
-  )
+  withJson(add('status', STATUS, STATUS_HELP))
+    .option('--verbose', 'print all details, notes and remedies')
+    .action((flags: StatusFlags) => run(host, flags, (it) => status(it, flags)))
   withJson(
     add(
       'scopes',
@@ -173,8 +173,12 @@ function suggest({ host, again }: Run, what: string, next: string): void {
 
 const STATUS = 'say whether the proxy is healthy, what enforcing would refuse, and what to do'
 
-async function status({ host, proxy, again }: Run, { json }: Flags): Promise<void> {
-  const options = { json: json === true, screen: host.screen, again }
+interface StatusFlags extends Flags {
+  readonly verbose?: true
+}
+
+async function status({ host, proxy, again }: Run, flags: StatusFlags): Promise<void> {
+  const options = { ...flags, screen: host.screen, again }
   const { output, needsAction } = await readStatus(proxy, options)
   await host.print(output)
   if (needsAction) host.fail('failed')

@@ -1,5 +1,5 @@
 /** `fencing-proxy status`: what the proxy has seen of its deployment, and what to do. */
-import { describeStatus } from '../../diagnostics/status/status.ts'
+import { describeStatus, summarizeStatus } from '../../diagnostics/status/status.ts'
 import type { Overview } from '../../diagnostics/views.ts'
 import { CommandError, type AdminClient } from '../admin-client.ts'
 import type { Screen } from '../output/layout.ts'
@@ -17,7 +17,8 @@ const TOO_OLD =
   'the running proxy is an older release, which keeps no records for status. Restart it with this one'
 
 interface Options {
-  readonly json: boolean
+  readonly json?: true
+  readonly verbose?: true
   readonly screen: Screen
   /** Completes a command that a person may type next. */
   readonly again: (command: string) => string
@@ -26,14 +27,20 @@ interface Options {
 /** Rejects with a `CommandError`. */
 export async function readStatus(
   proxy: AdminClient,
-  { json, screen, again }: Options,
+  options: Options,
 ): Promise<{ readonly output: string; readonly needsAction: boolean }> {
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
   if (!Object.hasOwn(overview, 'findings')) throw new CommandError(TOO_OLD)
   return {
-    output: json
-      ? `${sanitizedJson(overview)}\n`
-      : showStatus(describeStatus(overview), again, screen),
+    output: format(overview, options),
     needsAction: overview.findings.some(({ severity }) => severity === 'action'),
   }
+}
+
+function format(overview: Overview, { json, verbose, screen, again }: Options): string {
+  if (json) return `${sanitizedJson(overview)}\n`
+  if (verbose) return showStatus(describeStatus(overview), again, screen)
+  const short = showStatus(summarizeStatus(overview), again, screen)
+  const hasMore = overview.findings.length > 0
+  return hasMore ? `${short}\nMore: ${again('fencing-proxy status --verbose')}\n` : short
 }

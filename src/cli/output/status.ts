@@ -1,8 +1,7 @@
 /** `fencing-proxy status`. Pure. */
-import type { Advice } from '../../diagnostics/diagnosis/advice.ts'
-import type { NameLine } from '../../diagnostics/status/name-text.ts'
-import type { RouteLines } from '../../diagnostics/status/route-text.ts'
+import type { Advice } from '../../diagnostics/remedies/advice.ts'
 import type { Statement, Status } from '../../diagnostics/status/status.ts'
+import type { NameLine, RouteLines } from '../../diagnostics/status/table.ts'
 import { paragraph, table, type Piece, type Screen } from './layout.ts'
 import { sanitize } from './sanitize.ts'
 
@@ -15,8 +14,10 @@ export function showStatus(status: Status, complete: Complete, screen: Screen): 
   const { headline, problems, routes, names, notes, advice } = status
   const title = (text: string) => paragraph([{ text, is: 'strong' }], screen)
   const note = (statement: Statement) =>
-    showItem(wordsOf(`${statement.title} ${statement.text}`), screen) +
-    showAdvice(statement.advice, complete, screen, INDENT + INDENT)
+    showItem(
+      [...wordsOf(statement.title), ...following(statement.text, statement.detail)],
+      screen,
+    ) + showAdvice(statement.advice, complete, screen, INDENT + INDENT)
   const sections = [
     showStatements([headline, ...problems], screen),
     routes.map((route) => showRoute(route, screen)).join(''),
@@ -33,8 +34,8 @@ export function showStatements(
   indent = '',
 ): string {
   return statements
-    .map(({ title, text }) =>
-      paragraph([{ text: title, is: 'strong' }, ...wordsOf(` ${text}`)], screen, indent),
+    .map(({ title, text, detail }) =>
+      paragraph([...strongly(title), ...following(text, detail)], screen, indent),
     )
     .join('')
 }
@@ -46,8 +47,7 @@ export function showAdvice(
   indent = INDENT,
 ): string {
   const show = ({ what, why, command }: Advice) => {
-    const strong = wordsOf(what).map((text) => ({ text, is: 'strong' as const }))
-    const item = showItem([...strong, ...wordsOf(` ${why}`)], screen, indent)
+    const item = showItem([...strongly(what), ...following(why)], screen, indent)
     // Never wrapped, so that it can be copied.
     const lines = command === undefined ? [] : complete(command).split('\n')
     return item + lines.map((line) => `${indent}${INDENT}${sanitize(line)}\n`).join('')
@@ -58,6 +58,15 @@ export function showAdvice(
 /** A paragraph shortens each long piece, as it must for a name. Sentences have to stay whole. */
 function wordsOf(text: string): string[] {
   return text.split(/(?= )/)
+}
+
+function strongly(sentence: string): Piece[] {
+  return wordsOf(sentence).map((text) => ({ text, is: 'strong' }))
+}
+
+/** Further sentences of a paragraph, as far as there are any. */
+function following(...sentences: (string | undefined)[]): string[] {
+  return sentences.flatMap((sentence) => (sentence ? wordsOf(` ${sentence}`) : []))
 }
 
 function showItem(words: readonly Piece[], screen: Screen, indent = INDENT): string {

@@ -341,6 +341,9 @@ export class DiskError extends StoreError {}
 /** Another process has the store open. */
 export class LockedError extends StoreError {}
 
+/** A shared store has lost marks, and refuses commits until `store resume`. */
+export class LostMarksError extends StoreError {}
+
 /** For `catch`, where a store failure needs no handling. Any other error is a bug, and is rethrown. */
 export function ignoreStoreError(error: unknown): undefined {
   if (!(error instanceof StoreError)) throw error

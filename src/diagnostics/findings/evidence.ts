@@ -8,6 +8,7 @@ import type { reportFencing } from '../routes/fencing-settings.ts'
 import type { Routes } from '../../core/routing/route.ts'
 import type { HistoryEntry } from '../history/history.ts'
 import type { Example, Records, RouteRecord } from '../records/types.ts'
+import type { TroubleCode } from '../trouble.ts'
 import type { ReplicaView, ScopeView, Settings } from '../views.ts'
 import type { WriteExample, Writer } from './finding.ts'
 import type { ForwardedStale } from './wrong-marks.ts'
@@ -21,8 +22,11 @@ export interface ReplicaReport {
   readonly fencing?: ReturnType<typeof reportFencing>
   /** Why it refuses some requests, if it does. */
   readonly storeTrouble?: string | undefined
+  /** This and `historyCode` are absent up to 0.4.0. */
+  readonly storeCode?: TroubleCode | undefined
   /** Why the records of its earlier runs are missing, if they are. */
   readonly historyTrouble?: string | undefined
+  readonly historyCode?: TroubleCode | undefined
   /** Absent in 0.3.0. */
   readonly conditions?: readonly Condition[] | undefined
   /** Absent up to 0.4.0. */
@@ -92,6 +96,9 @@ export function isoTime(at: number): string {
 export function showExample({ method, path, sender, userAgent }: Example): WriteExample {
   return { method, path, sender, userAgent }
 }
+
+/** How many senders a finding names. */
+export const NAMED_SENDERS = 5
 
 /** The different programs that have sent these writes. */
 export function writersOf(rows: readonly { readonly example: Example }[]): Writer[] {

@@ -1,4 +1,5 @@
 /** The findings and the table of routes in `GET /overview`. All times are ISO 8601. */
+import type { TroubleCode } from '../trouble.ts'
 
 /**
  * `action`: somebody has to do something, and `fencing-proxy status` exits with 1. `warning`: nothing needs to be done
@@ -39,6 +40,8 @@ export interface StoreFailing extends Judged {
   /** Absent for the responding replica. */
   readonly replica?: string | undefined
   readonly trouble: string
+  /** Absent up to 0.4.0. Later versions may add codes. */
+  readonly code?: TroubleCode | undefined
 }
 
 /** The history knows higher tokens than the store. It is only a warning if an unknown reset may explain that. */
@@ -70,10 +73,14 @@ export interface LastingCondition extends Judged {
   readonly replica?: string | undefined
   /** That of the log line. */
   readonly event: string
+  /** Tells apart the conditions of one event. Absent up to 0.4.0. */
+  readonly code?: string | undefined
   /** These three are for people, and their words may change. */
   readonly summary: string
   readonly cause: string
   readonly remedy: string
+  /** The command of the remedy, if the cause decides it. */
+  readonly command?: string | undefined
   readonly since: string
 }
 
@@ -82,6 +89,8 @@ export interface SourceUnreadable extends Judged {
   readonly kind: 'history_unreadable' | 'replica_unreadable'
   readonly replica?: string | undefined
   readonly trouble: string
+  /** As in `store_failing`. Absent for a replica. */
+  readonly code?: TroubleCode | undefined
 }
 
 /** These replicas do not fence the same writes under the same scopes as the responding one. It is a warning during a rollout. */
@@ -111,6 +120,8 @@ interface FailedWrites extends Failed {
   readonly reasons?: readonly { readonly reason: string; readonly count: number }[] | undefined
   /** There are several replicas, and all these writes came to the responding one. */
   readonly isLocal?: boolean | undefined
+  /** Their route works, and only the writes under this declared name do not. */
+  readonly name?: string | undefined
 }
 
 /** No connection to the API since its last response, or recent writes that mostly fail there. */
@@ -366,6 +377,8 @@ export interface RefusalView {
   readonly path: string
   readonly sender: string
   readonly userAgent?: string | undefined
+  /** The name that they declared, if it is not allowed. */
+  readonly name?: string | undefined
   /** There was no room to list these writes. The fields above describe only the last of them, and are empty if the writes are old, or the routes have changed. */
   readonly isRest: boolean
   readonly count: number

@@ -1,9 +1,7 @@
-/** Findings about requests in a row that have found no API, or were refused a lease. Pure. */
-import { maxBy, sumBy, unique } from '../../base/lists.ts'
-import { recentOf } from '../records/recent.ts'
-import type { Records, Streak } from '../records/types.ts'
-import { isoTime, isRecent, latest, routeRecords, type Recorded } from './evidence.ts'
-import type { Finding } from './finding.ts'
+/** When failures in a row are more than a restart or a retry explains. Pure. */
+import { maxBy, sumBy } from '../../base/lists.ts'
+import type { Streak } from '../records/types.ts'
+import { isoTime, latest, routeRecords, type Recorded } from './evidence.ts'
 
 export const REFUSALS_IN_A_ROW = 10
 export const FAILURES_IN_A_ROW = 3
@@ -12,20 +10,12 @@ export const FAILURES_IN_A_ROW = 3
 const RETRY_WITHIN_MS = 5 * 60_000
 
 /** A shorter outage may be a restart of the API. */
-const RESTART_MS = 30_000
+export const RESTART_MS = 30_000
 
 /** While many writes fail, an outage needs action after this time already. */
 const QUICK_RESTART_MS = 10_000
 
-/** How many senders a finding names. */
-export const NAMED_SENDERS = 5
-
 type Period = Omit<Streak, 'reason'>
-
-export function* judgeStreaks(evidence: Recorded): Iterable<Finding> {
-  yield* judgeUnreachable(evidence)
-  yield* judgeLeaseRefusals(evidence)
-}
 
 export function streakOf(parts: readonly Period[]): Period {
   return {
@@ -50,52 +40,6 @@ export function isOngoing(until: number, now: number): boolean {
   return now - until <= RETRY_WITHIN_MS
 }
 
-function* judgeUnreachable(evidence: Recorded): Iterable<Finding> {
-  const { reports, now } = evidence
-  for (const { replica, records } of reports) {
-    const streak = records.unreachable
-    if (streak === undefined || !isRecent(streak.until, now)) continue
-    const alike = reports
-      .map((other) => other.records)
-      .filter(({ upstream }) => upstream === records.upstream)
-    const lastResponseAt = latest(alike.map(respondedAt))
-    // The same address may lead to another API at each replica, so a response there does not end a current outage.
-    const isCurrent = hasLasted(streak) && now - streak.until < RESTART_MS
-    if (!isCurrent && lastResponseAt > streak.until) continue
-    const writes = alike
-      .flatMap(({ routes }) => routes.flatMap((record) => recentOf(record).counted))
-      .filter(({ result, until }) => result === 'unreachable' && until >= lastResponseAt)
-    const failsEveryWrite = isFailingNow(streakOf(writes), evidence)
-    const severity = hasLasted(streak) || failsEveryWrite ? 'action' : 'warning'
-    yield { kind: 'api_unreachable', severity, replica, routes: [], ...factsOf(streak) }
-  }
-}
-
-function respondedAt(records: Records): number {
-  return records.respondedAt ?? latest(records.routes.map(({ lastSuccessAt }) => lastSuccessAt))
-}
-
-/** The streaks of the replicas add up, and a valid request at any of them ends all. */
-function* judgeLeaseRefusals({ reports, now }: Recorded): Iterable<Finding> {
-  const lastValidAt = latest(reports.map(({ records }) => records.leases.lastValidAt))
-  const streaks = reports
-    .flatMap(({ replica, records: { leases } }) =>
-      leases.refusals === undefined ? [] : { ...leases.refusals, senders: leases.senders, replica },
-    )
-    .filter(({ until }) => until >= lastValidAt && isRecent(until, now))
-    .filter(({ since, count }) => since >= lastValidAt || count >= REFUSALS_IN_A_ROW)
-  const last = maxBy(streaks, ({ until }) => until)
-  const all = streakOf(streaks)
-  if (last === undefined || all.count < REFUSALS_IN_A_ROW) return
-  yield {
-    kind: 'leases_refused',
-    severity: 'action',
-    senders: unique(streaks.flatMap(({ senders }) => senders)).slice(0, NAMED_SENDERS),
-    ...(streaks.length === 1 && { replica: last.replica }),
-    ...factsOf({ ...all, reason: last.reason }),
-  }
-}
-
-function factsOf({ count, since, until, reason }: Streak) {
+export function factsOf({ count, since, until, reason }: Streak) {
   return { count, since: isoTime(since), until: isoTime(until), reason }
 }

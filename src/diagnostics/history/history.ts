@@ -40,6 +40,9 @@ export class HistoryError extends Error {
   override readonly name = 'HistoryError'
 }
 
+/** The history has not responded in time. */
+export class SlowHistoryError extends HistoryError {}
+
 /**
  * The names are those of the log's events. `write` and `write_passed` are not logged. Add no name: `show` of 0.2.0
  * fails on an entry that it does not know, and replicas read each other's entries.

@@ -4,6 +4,7 @@ import type { Sender } from '../../base/sender.ts'
 import type { Limits, Warned } from './file.ts'
 import {
   HistoryError,
+  SlowHistoryError,
   type NewEvent,
   type History,
   type HistoryEntry,
@@ -122,7 +123,7 @@ class SqliteHistory implements History {
   }
 
   async find(query: HistoryQuery): Promise<HistoryEntry[]> {
-    if (this.#searches >= MAX_SEARCHES) throw new HistoryError(SLOW)
+    if (this.#searches >= MAX_SEARCHES) throw new SlowHistoryError(SLOW)
     this.#searches++
     let isWanted = true
     const search = this.#searched.then(async () => {
@@ -140,7 +141,7 @@ class SqliteHistory implements History {
     const entries = await resultWithin(monotonicClock, FIND_WITHIN_MS, search, undefined)
     if (entries !== undefined) return entries
     isWanted = false
-    throw new HistoryError(SLOW)
+    throw new SlowHistoryError(SLOW)
   }
 
   close(): Promise<void> {

@@ -20,6 +20,7 @@ import { MAX_SENDER } from '../history/tally.ts'
 import { hasOnlySealedTokens } from './key-changes.ts'
 import { COMPARED_SCOPES, findTooLow, LowMarks, OF_MARKS } from './low-marks.ts'
 import { SavedState } from './saved-state.ts'
+import { command } from '../words.ts'
 
 /** The part of the current settings that names scopes. */
 interface Snapshot {
@@ -179,6 +180,7 @@ export class RenameCheck {
       'these routes give their scopes new names, to which the old marks do not apply, so stale tokens can pass again; "fencing-proxy status" says what to do',
       {
         cause: `the routes have changed: writes that had the scope ${from} now have ${to}, where tokens below the old mark ${formatToken(token)} pass.${others}`,
+        command: first.to && command('raise', first.to, formatToken(token)),
         since: this.#renamedAt,
         ...(isLogged && { write: ALREADY_LOGGED }),
       },

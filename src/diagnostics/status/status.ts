@@ -3,14 +3,20 @@
  * in browsers too, and decides nothing.
  */
 import { groupBy, sumBy } from '../../base/lists.ts'
-import type { Advice } from '../diagnosis/advice.ts'
 import type { Finding, Severity } from '../findings/finding.ts'
+import { kindOf } from '../findings/kinds.ts'
+import type { Described } from '../findings/wording.ts'
+import { firstRemedy, type Advice } from '../remedies/advice.ts'
 import type { Overview } from '../views.ts'
-import { countOf, counted, zonedTime } from '../words.ts'
-import { describeFinding } from './finding-text.ts'
-import { describeNames, type NameLine } from './name-text.ts'
-import { describeRoutes, type RouteLines } from './route-text.ts'
-import type { Described } from './wording.ts'
+import { countOf, counted, listFirst, listNames, readable, zonedTime } from '../words.ts'
+import {
+  describeNames,
+  describeRoutes,
+  FULL,
+  SHORT,
+  type NameLine,
+  type RouteLines,
+} from './table.ts'
 
 export interface Statement extends Described {
   readonly severity: Severity
@@ -31,72 +37,139 @@ export interface Status {
 export const ALL_IS_WELL = 'All is well.'
 
 /** Further findings of one kind are only counted. */
-const MAX_OF_KIND = 6
+const MAX_OF_KIND = { full: 6, short: 3 }
 
-/** `linksScopes`: the reader has links to the scopes, and so needs no advice to look at one. */
+/** The short form has the next step for so many problems, and the step towards enforcing. */
+const ADVISED = 2
+
+/** Everything. `linksScopes`: the reader has links to the scopes, and so needs no advice to look at one. */
 export function describeStatus(overview: Overview, linksScopes = false): Status {
-  const findings = overview.findings.filter((one) => !isRepetition(one, overview.findings))
-  const advised = findings.filter((one) => isProblem(one) && !(linksScopes && 'scopes' in one))
-  const statements = describeAll(findings, overview)
-  const [headline = describeHealth(overview), ...problems] = statements.filter(isProblem)
+  const now = Date.parse(overview.now)
+  const findings = withoutRepetitions(overview)
+  const problems = findings.filter(isProblem)
+  const advised = problems.filter((one) => !(linksScopes && 'scopes' in one))
   return {
-    headline,
-    problems,
-    routes: describeRoutes(overview.routes, Date.parse(overview.now)),
-    names: describeNames(overview.names ?? [], Date.parse(overview.now)),
-    notes: statements.filter((statement) => !isProblem(statement)),
+    ...withHeadline(describeAll(problems, overview), problems[0], overview),
+    routes: describeRoutes(overview.routes, FULL, now),
+    names: describeNames(overview.names ?? [], FULL, now),
+    notes: describeAll(
+      findings.filter((one) => !isProblem(one)),
+      overview,
+    ),
     advice: adviceOn(advised, overview),
   }
 }
 
-export function describeAll(findings: readonly Finding[], overview: Overview): Statement[] {
+/** The verdict, each finding once, the table and the next step. That normally fits 24 lines. */
+export function summarizeStatus(overview: Overview): Status {
+  const now = Date.parse(overview.now)
+  const findings = withoutRepetitions(overview)
+  const problems = findings.filter(isProblem)
+  const notes = findings.filter((one) => !isProblem(one) && !isInTable(one))
+  const brief = ({ severity, title, text }: Statement) => ({ severity, title, text, advice: [] })
+  const summarize = (all: readonly Finding[]) =>
+    describeAll(all, overview, MAX_OF_KIND.short).map(brief)
+  const { headline, problems: others } = withHeadline(summarize(problems), problems[0], overview)
+  const stepsOf = (finding: Finding) => firstRemedy(describe(finding, overview).advice)
+  const remedies = problems.filter((one) => !isAboutEnforcing(one)).map(stepsOf)
+  const steps = [
+    ...remedies.filter((remedy) => remedy.length > 0).slice(0, ADVISED),
+    ...problems.filter(isAboutEnforcing).map(stepsOf),
+  ]
+  return {
+    headline: brief(headline),
+    problems: others,
+    routes: describeRoutes(overview.routes, SHORT, now),
+    names: describeNames(overview.names ?? [], SHORT, now),
+    notes: summarize(notes),
+    advice: distinct(steps.flat()).map(({ what, command }) => ({ what, command })),
+  }
+}
+
+export function describeAll(
+  findings: readonly Finding[],
+  overview: Overview,
+  limit = MAX_OF_KIND.full,
+): Statement[] {
   return groupBy(findings, ({ kind, severity }) => `${kind} ${severity}`).flatMap((ofKind) => {
     const [{ severity }] = ofKind
-    const shown = ofKind.slice(0, MAX_OF_KIND)
-    const statements = shown.map((finding) => ({ severity, ...describeFinding(finding, overview) }))
-    if (shown.length === ofKind.length) return statements
-    const title = `And ${counted(ofKind.length - shown.length, 'more finding')} of this kind.`
-    return [...statements, { severity, title, text: 'status --json has all.', advice: [] }]
+    const described = ofKind.map((finding) => ({ severity, ...describe(finding, overview) }))
+    // Replicas may all report the same.
+    const statements = groupBy(described, ({ title, text }) => title + text).map(([first]) => first)
+    if (statements.length <= limit) return statements
+    const title = `And ${counted(statements.length - limit, 'more finding')} of this kind.`
+    const others = { severity, title, text: '', detail: 'status --json has all.', advice: [] }
+    return [...statements.slice(0, limit), others]
   })
 }
 
 /** Enforcing comes last, because everything else prepares it. */
 export function adviceOn(findings: readonly Finding[], overview: Overview): Advice[] {
-  const placeOf = ({ kind }: Finding) => Number(kind === 'not_enforcing')
+  const placeOf = (finding: Finding) => Number(isAboutEnforcing(finding))
   const ordered = findings.toSorted((a, b) => placeOf(a) - placeOf(b))
-  const advice = describeAll(ordered, overview).flatMap((statement) => statement.advice)
+  return distinct(describeAll(ordered, overview).flatMap((statement) => statement.advice))
+}
+
+/** A step that applies a change is repeated after each change. */
+function distinct(advice: readonly Advice[]): Advice[] {
   const keyOf = ([i, { what, command, isNextStep }]: [number, Advice]) =>
-    `${what} ${command} ${isNextStep && advice[i - 1]?.command}`
+    [what, command, isNextStep && command && advice[i - 1]?.command].join(' ').trim()
   return groupBy(advice.entries(), keyOf).map(([[, first]]) => first)
 }
 
-/** Whether another finding says the same already. */
-function isRepetition(finding: Finding, all: readonly Finding[]): boolean {
-  if (finding.kind === 'writes_failing' && finding.reason === 'unreachable')
-    return all.some(({ kind }) => kind === 'api_unreachable')
-  if (finding.kind === 'nothing_fenced_yet')
-    return all.some(({ kind }) => kind === 'writes_failing' || kind === 'writes_refused')
-  if (finding.kind === 'condition' && finding.event === 'config_changed') {
-    return all.some(
-      (other) =>
-        other.kind === 'condition' &&
-        other.event === 'reload_failed' &&
-        other.replica === finding.replica,
-    )
-  }
-  if (finding.kind !== 'refusals' || finding.handling !== 'refused') return false
-  // Only the note has the remedy for these.
-  if (finding.reads !== undefined && finding.reads.length > 0) return false
-  return all.some(
-    (other) =>
-      other.kind === 'writes_refused' &&
-      other.route === finding.route &&
-      other.reason === finding.reason,
-  )
+function describe(finding: Finding, overview: Overview): Described {
+  return kindOf(finding).describe(finding, overview, Date.parse(overview.now))
 }
 
-function isProblem({ severity }: { readonly severity: Severity }): boolean {
+export function withoutRepetitions({ findings }: Overview): Finding[] {
+  return findings.filter((one) => !findings.some((other) => kindOf(one).repeats?.(one, other)))
+}
+
+function isProblem({ severity }: Finding): boolean {
   return severity !== 'note'
+}
+
+function isInTable({ kind }: Finding): boolean {
+  return kind === 'refusals' || kind === 'no_route'
+}
+
+function isAboutEnforcing({ kind }: Finding): boolean {
+  return kind === 'not_enforcing'
+}
+
+function withHeadline(
+  statements: readonly Statement[],
+  first: Finding | undefined,
+  overview: Overview,
+): Pick<Status, 'headline' | 'problems'> {
+  const [headline = describeHealth(overview), ...problems] = statements
+  const text = [headline.text, ...describeLostWork(first, overview)].join(' ').trim()
+  return { headline: { ...headline, text }, problems }
+}
+
+/** The proxy cannot tell a forgotten job from a scanner, so it gives the numbers, unless the headline has them. */
+function describeLostWork(headline: Finding | undefined, { refused }: Overview): string[] {
+  const { writes = 0, leases = 0, names = [] } = refused ?? {}
+  const isTold = headline?.kind === 'writes_refused' || headline?.kind === 'leases_refused'
+  const sentences: string[] = []
+  if (writes + leases > 0 && !(isTold && headline.count === writes + leases)) {
+    const counts = [
+      ...(writes > 0 ? [countOf(writes, 'write')] : []),
+      ...(leases > 0 ? [countOf(leases, 'lease request')] : []),
+    ]
+    const cause = leases > 0 ? 'a stale token or a held lease' : 'a stale token'
+    const was = writes + leases === 1 ? 'was' : 'were'
+    sentences.push(
+      `Within 26 hours, ${listNames(counts)} ${was} refused for another reason than ${cause}.`,
+    )
+  }
+  const listed = listFirst(
+    names.map((name) => readable(name, 40)),
+    3,
+  )
+  if (names.length === 1) sentences.push(`The name ${listed} is not allowed.`)
+  else if (names.length > 1) sentences.push(`The names ${listed} are not allowed.`)
+  return sentences
 }
 
 function describeHealth({ routes, total, now }: Overview): Statement {
@@ -111,7 +184,8 @@ function describeHealth({ routes, total, now }: Overview): Statement {
   return {
     severity: 'note',
     title: ALL_IS_WELL,
-    text: `${countOf(fenced, 'write', 'has', 'have')} passed the fence since ${zonedTime(since, Date.parse(now))}.${refused} ${countOf(total, 'scope', 'has', 'have')} a mark.`,
+    text: `${countOf(fenced, 'write', 'has', 'have')} passed the fence since ${zonedTime(since, Date.parse(now))}.${refused}`,
+    detail: `${countOf(total, 'scope', 'has', 'have')} a mark.`,
     advice: [],
   }
 }

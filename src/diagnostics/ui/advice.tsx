@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks'
-import type { Advice } from '../diagnosis/advice.ts'
+import type { Advice } from '../remedies/advice.ts'
 
 export function AdviceList({ advice }: { advice: readonly Advice[] }) {
   return (

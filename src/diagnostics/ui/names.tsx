@@ -1,5 +1,5 @@
 /** The table of declared names. */
-import type { NameLine } from '../status/name-text.ts'
+import type { NameLine } from '../status/table.ts'
 
 export function Names({ names }: { names: readonly NameLine[] }) {
   return (

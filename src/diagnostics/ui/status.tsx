@@ -1,5 +1,5 @@
 /** The findings, and the table of routes. */
-import type { RouteLines } from '../status/route-text.ts'
+import type { RouteLines } from '../status/table.ts'
 import type { Statement, Status } from '../status/status.ts'
 import { AdviceList } from './advice.tsx'
 import { Names } from './names.tsx'

@@ -1,10 +1,14 @@
 /** The order of the findings, those that a replica only reports, and the metric. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { conclude } from '../../../src/diagnostics/findings/conclude.ts'
+import {
+  conclude,
+  countFindings,
+  METRIC_KINDS,
+} from '../../../src/diagnostics/findings/conclude.ts'
 import type { Evidence } from '../../../src/diagnostics/findings/evidence.ts'
 import type { Finding } from '../../../src/diagnostics/findings/finding.ts'
-import { countFindings, JUDGED_BY, METRIC_KINDS } from '../../../src/diagnostics/findings/metric.ts'
+import { KINDS } from '../../../src/diagnostics/findings/kinds.ts'
 import { JOBS, Recorded } from '../records/recorded.ts'
 import { after, factsOf, iso, play, replicas, restart } from './story.ts'
 
@@ -14,6 +18,8 @@ function condition(severity: Finding['severity']) {
   return {
     severity,
     event: 'event',
+    code: 'code',
+    command: 'command',
     summary: 'summary',
     cause: 'cause',
     remedy: 'remedy',
@@ -85,16 +91,16 @@ test('the metric counts the findings that need action, and has every kind that a
   assert.deepEqual(countFindings(evidence), expected)
   assert.deepEqual(countFindings(after('200').evidence()), zeros)
   assert.deepEqual(
-    Object.keys(JUDGED_BY).filter((kind) => !(kind in zeros)),
+    Object.keys(KINDS).filter((kind) => !(kind in zeros)),
     [
-      'scopes_stuck',
       'scopes_waiting',
+      'scopes_stuck',
       'mark_too_high',
       'locked_out',
-      'no_response_yet',
       'replica_unreadable',
       'history_unreadable',
       'modes_differ',
+      'no_response_yet',
     ],
   )
 })

@@ -1,7 +1,7 @@
 /** `names_conflict`, and the list of declared names. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { listDeclaredNames } from '../../../src/diagnostics/findings/names.ts'
+import { listDeclaredNames } from '../../../src/diagnostics/findings/topics/names.ts'
 import { MAX_CONFLICTS } from '../../../src/diagnostics/records/names.ts'
 import { JOBS, Recorded } from '../records/recorded.ts'
 import { factsOf, iso, play, replicas, restart } from './story.ts'

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { conclude } from '../../../src/diagnostics/findings/conclude.ts'
 import type { Evidence, ReplicaReport } from '../../../src/diagnostics/findings/evidence.ts'
-import { failuresIn } from '../../../src/diagnostics/findings/sources.ts'
+import { failuresIn } from '../../../src/diagnostics/findings/topics/sources.ts'
 import { UNKNOWN_ADDRESS } from '../../../src/diagnostics/views.ts'
 import { after, factsOf, iso } from './story.ts'
 

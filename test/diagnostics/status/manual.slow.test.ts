@@ -1,7 +1,7 @@
 /** The outputs that the manual's page about `status` shows. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { JUDGED_BY } from '../../../src/diagnostics/findings/metric.ts'
+import { KINDS } from '../../../src/diagnostics/findings/kinds.ts'
 import { section, tableEntries } from '../../docs/pages.ts'
 import { assertTranscript } from '../../docs/transcript.ts'
 import { stage, type Stage } from './stage.ts'
@@ -44,5 +44,5 @@ test('an observing proxy', async (t) => {
 
 test('the reference lists every kind of finding', () => {
   const listed = tableEntries(section('docs/reference/findings.md', 'Kinds')).map(([kind]) => kind)
-  assert.deepEqual(listed.toSorted(), Object.keys(JUDGED_BY).toSorted())
+  assert.deepEqual(listed.toSorted(), Object.keys(KINDS).toSorted())
 })

@@ -82,7 +82,7 @@ async function tryTokens(store: SharedStore, tokens: Readonly<Record<string, str
   void replica.start(hooks).then(onOutcome)
   await outcome
   try {
-    if (!replica.isValid) return replica.status.lastError
+    if (!replica.isValid) return replica.status.lastError.message
     const admitted = Object.entries(tokens).map(async ([scope, text]) => {
       const { mark } = await replica.raise(raise(scope, token(text)))
       return mark === token(text) ? [scope] : []

@@ -19,13 +19,20 @@ test('npm run mutate covers every file of the fence', () => {
   assert.deepEqual(sources.filter((source) => !(source in NEAREST_TESTS)).sort(), NOT_MUTATED)
 })
 
-test('npm run mutate covers every file of the findings and the records, except their types', () => {
+test('npm run mutate covers every file of the findings and the records, except their types and words', () => {
   const sources = ['src/diagnostics/findings', 'src/diagnostics/records'].flatMap((folder) =>
-    readdirSync(folder).map((file) => `${folder}/${file}`),
+    readdirSync(folder, { recursive: true, encoding: 'utf8' })
+      .filter((file) => file.endsWith('.ts'))
+      .map((file) => `${folder}/${file}`),
   )
   assert.deepEqual(
     sources.filter((source) => !(source in NEAREST_TESTS)),
-    ['src/diagnostics/findings/finding.ts', 'src/diagnostics/records/types.ts'],
+    [
+      'src/diagnostics/findings/finding.ts',
+      'src/diagnostics/findings/kinds.ts',
+      'src/diagnostics/findings/wording.ts',
+      'src/diagnostics/records/types.ts',
+    ],
   )
 })
 

@@ -4,12 +4,15 @@ import { StoreError } from '../../store/store.ts'
 /** A commit that takes longer is reported as a failure of the store. */
 const SLOW_MS = 2_000
 
+/** No commit has succeeded or failed since the start. */
+export class NoResponseYet extends StoreError {}
+
 /** How the latest commits have fared. */
 export class Health {
   readonly #clock: Clock
   /** The messages of the failures since the last response. */
   readonly #failures = new Set<string>()
-  #lastError = new StoreError('the store has not responded yet')
+  #lastError: StoreError = new NoResponseYet('the store has not responded yet')
   #hasBegun = false
   /** When the latest commit was sent. Undefined while the commit loop is idle. */
   #sentAt: number | undefined
@@ -33,11 +36,15 @@ export class Health {
     return this.#lastError
   }
 
+  /** How long the pending commit has had no response. 0 if there is none, or if the last one has failed. */
+  get silentMs(): number {
+    return this.hasFailed || this.#sentAt === undefined ? 0 : this.#clock.now() - this.#sentAt
+  }
+
   /** The current store error. Undefined if the store is healthy. */
   get failure(): string | undefined {
     if (this.hasFailed) return this.#lastError.message
-    if (this.#sentAt === undefined) return undefined
-    const silentMs = this.#clock.now() - this.#sentAt
+    const { silentMs } = this
     if (silentMs <= SLOW_MS) return undefined
     return `the store has not responded for ${Math.floor(silentMs / 1000)} s`
   }

@@ -2,6 +2,7 @@ import type { Clock } from '../../../base/clock.ts'
 import { formatSessionInfo, type SessionInfo } from '../../store/metadata.ts'
 import { UNFINISHED_MIGRATION } from '../../store/migration-marker.ts'
 import {
+  LostMarksError,
   StoreError,
   type Commit,
   type Committed,
@@ -259,7 +260,7 @@ export class Protocol {
   #refused({ batch }: Attempt, why: Refused['refused']): void {
     const isEvicted = why === 'evicted'
     const wasHalted = this.session.state.is === 'halted'
-    const error = new StoreError(isEvicted ? WAS_EVICTED : MARKS_MISSING)
+    const error = isEvicted ? new StoreError(WAS_EVICTED) : new LostMarksError(MARKS_MISSING)
     this.health.refused(error)
     this.changes.requeueReturns(batch)
     for (const { reject } of batch.changes) reject(error)

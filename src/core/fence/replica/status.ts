@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import type { StoreError } from '../../store/store.ts'
 import type { Announcement } from './announcement.ts'
 import type { Election } from './election.ts'
 import type { Health } from './health.ts'
@@ -8,7 +9,7 @@ import type { Waits } from './waits.ts'
 
 interface Sources {
   readonly session: Pick<Session, 'isValid'>
-  readonly health: Pick<Health, 'hasBegun' | 'lastError'>
+  readonly health: Pick<Health, 'hasBegun' | 'lastError' | 'silentMs'>
   readonly announcement: Pick<Announcement, 'wanted'>
   readonly election: Pick<Election, 'leader' | 'hasResigned'>
   readonly peers: Pick<Peers, 'addresses' | 'haveAllStopped' | 'settlingMs' | 'silentFor'>
@@ -42,8 +43,13 @@ export class ReplicaStatus {
   }
 
   /** Why the session is not valid, for operators. */
-  get lastError(): string {
-    return this.#sources.health.lastError.message
+  get lastError(): StoreError {
+    return this.#sources.health.lastError
+  }
+
+  /** How long the pending commit has had no response. */
+  get silentMs(): number {
+    return this.#sources.health.silentMs
   }
 
   /** Where the other replicas reach this one. */

@@ -40,5 +40,5 @@ test('a replica that finds marks missing does not go on before the others can kn
     if (passed > 200) assert.equal(replica.isValid, false)
   }
   assert.ok(store.failures < 0)
-  assert.match(replica.status.lastError, /store resume/)
+  assert.match(replica.status.lastError.message, /store resume/)
 })

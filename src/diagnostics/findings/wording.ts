@@ -1,18 +1,22 @@
 /** Names the requests, senders, routes and reasons of findings. Paths and senders are untrusted client input. */
-import type { Advice } from '../diagnosis/advice.ts'
 import { senderOf } from '../diagnosis/owners.ts'
-import type { WriteExample, Writer } from '../findings/finding.ts'
+import type { Advice } from '../remedies/advice.ts'
 import { listNames, readable } from '../words.ts'
+import type { ApiFailing, WriteExample, Writer } from './finding.ts'
 
 export interface Described {
   /** One short sentence. */
   readonly title: string
+  /** The facts, in a sentence or two. */
   readonly text: string
+  /** What the short form of `status` leaves out. */
+  readonly detail?: string | undefined
   readonly advice: readonly Advice[]
 }
 
-export function atReplica({ replica }: { readonly replica?: string | undefined }): string {
-  return replica === undefined ? '' : `At ${readable(replica)}, `
+export function atReplica({ replica, isLocal }: Pick<ApiFailing, 'replica' | 'isLocal'>): string {
+  if (replica !== undefined) return `At ${readable(replica)}, `
+  return isLocal === true ? 'At this replica, ' : ''
 }
 
 export function nameRequest({ method, path }: Pick<WriteExample, 'method' | 'path'>): string {
@@ -21,10 +25,6 @@ export function nameRequest({ method, path }: Pick<WriteExample, 'method' | 'pat
 
 export function nameSender(sender: string): string {
   return senderOf({ remote: sender })
-}
-
-export function nameSenders(senders: readonly string[]): string {
-  return listNames(senders.map(nameSender))
 }
 
 /** `127.0.0.1 (curl/8.5.0) and 10.0.0.7`. The findings of 0.3.0 have only `senders`. */

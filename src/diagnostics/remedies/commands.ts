@@ -1,9 +1,9 @@
 /** Complete commands and settings, for a proxy that was started as `Launch` says. */
-import type { Advice } from '../diagnosis/advice.ts'
 import type { Suggestion } from '../findings/finding.ts'
 import type { Launch, RoutesGiven } from '../views.ts'
 import { quoted } from '../../base/shell.ts'
 import { readable } from '../words.ts'
+import type { Advice } from './advice.ts'
 
 type Patterns = Pick<RoutesGiven, 'flag' | 'patterns'>
 
@@ -25,22 +25,32 @@ export function runCommand({ run }: Launch, scope: string, hasLeases: boolean): 
   return `${shellWords([...run, '--scope', scope])}${token} -- COMMAND {url}`
 }
 
-/** Only the operator can know the generation. */
-export function resumeCommand(launch: Launch | undefined): string {
-  const words = ['fencing-proxy', 'store', 'resume', ...(launch?.storeFlags ?? [])]
-  return `${shellWords(words)} --generation GENERATION`
+/** The words of a command that opens the store itself, after `fencing-proxy`. The flags of the store follow its name. */
+export function storeCommand(
+  launch: Launch | undefined,
+  name: string,
+  ...others: string[]
+): string {
+  return [name, shellWords([...(launch?.storeFlags ?? []), ...others])].join(' ').trim()
+}
+
+/** Completes "make the worker send …". */
+export function nameHeaders({ tokenHeader }: Launch, name: string): string {
+  return `the headers "Fencing-Token-Scope: ${readable(name)}" and "${tokenHeader}: TOKEN"`
 }
 
 function shellWords(words: readonly string[]): string {
   return words.map((word) => (/^--[a-z-]*$/.test(word) ? word : quoted(word))).join(' ')
 }
 
-export const SAME_PLACE = 'Use the same directory and environment as before.'
+export const RESTART = 'restart the proxy like this, in the same directory and environment'
 
 export interface RouteChange {
   /** The words before the verb, such as "If so,". */
   readonly lead: string
-  readonly why: string
+  /** What the user must know before the change. */
+  readonly caution?: string
+  readonly why?: string | undefined
   /** `all`: the new routes replace those that fence. */
   readonly place: 'start' | 'end' | 'all'
   readonly routes: readonly Suggestion[]
@@ -50,7 +60,7 @@ const NEW_FILE = 'fencing-routes.yaml'
 
 /** The steps that give the proxy other routes. An older release does not say how it was started. */
 export function adviseChange(change: RouteChange, launch: Launch | undefined): Advice[] {
-  const { lead, why, place, routes } = change
+  const { lead, caution = '', why, place, routes } = change
   const added = routes.map(({ route }) => route)
   if (launch === undefined) return [editFile(change, 'the configuration file')]
   const { file, given } = launch
@@ -63,7 +73,7 @@ export function adviseChange(change: RouteChange, launch: Launch | undefined): A
   if (patterns.length === routes.length && given?.flag !== '--declare') {
     const all = combine(given?.patterns ?? [], patterns)
     const command = serveCommand(launch, { flag: '--scope', patterns: all })
-    return [{ what: `${lead} restart the proxy like this.`, why: `${why} ${SAME_PLACE}`, command }]
+    return [{ what: `${lead} ${RESTART}. ${caution}`.trim(), why, command }]
   }
 
   if (given?.replacesFile) return moveIntoFile(launch)
@@ -75,7 +85,7 @@ export function adviseChange(change: RouteChange, launch: Launch | undefined): A
       ? `save this as ${NEW_FILE} in the proxy's directory`
       : `put this in ${readable(file, 200)}, which has no routes yet`
   return [
-    { what: `${lead} ${save}.`, why, command: ['routes:', ...lines].join('\n') },
+    { what: `${lead} ${save}. ${caution}`.trim(), why, command: ['routes:', ...lines].join('\n') },
     restartWithFile({ ...launch, serve }),
   ]
 }
@@ -86,8 +96,8 @@ export function moveIntoFile(launch: Launch | undefined): Advice[] {
   const { flag, variable = flag, routes } = launch.given
   return [
     {
-      what: `Move what ${variable} says into the file: add this at the end of routes in ${readable(launch.file, 200)}, and keep the others.`,
-      why: `${variable} replaces the routes of that file, so they have no effect now. If one has the same path, merge the two. If they name scopes differently, see "Changing scope names" in the manual.`,
+      what: `Move what ${variable} says into the file: add this at the end of routes in ${readable(launch.file, 200)}, and keep the others. They have no effect now, because ${variable} replaces them.`,
+      why: `If one has the same path, merge the two. If they name scopes differently, see "Changing scope names" in the manual.`,
       command: routes.map((route) => `- ${route}`).join('\n'),
     },
     restartWithFile(launch),
@@ -96,12 +106,7 @@ export function moveIntoFile(launch: Launch | undefined): Advice[] {
 
 function restartWithFile(launch: Launch): Advice {
   const command = serveCommand(launch, undefined)
-  return {
-    what: 'With that file, restart the proxy like this.',
-    why: SAME_PLACE,
-    command,
-    isNextStep: true,
-  }
+  return { what: `With that file, ${RESTART}.`, command, isNextStep: true }
 }
 
 /** The file, if the routes come from it. */
@@ -111,14 +116,16 @@ export function fileWithRoutes(launch: Launch | undefined): string | undefined {
   return readable(launch.file, 200)
 }
 
-function editFile({ lead, why, place, routes }: RouteChange, file: string): Advice {
+function editFile(change: RouteChange, file: string): Advice {
+  const { lead, caution = '', why, place, routes } = change
+  const asJson = file.endsWith('.json') ? ' This is YAML, so convert it to JSON.' : ''
   const edit =
     place === 'all'
       ? `replace the routes in ${file} with this, but keep those with mode: pass before it, and restart the proxy`
       : `add this at the ${place} of routes in ${file}, and reload`
   return {
-    what: `${lead} ${edit}.`,
-    why: file.endsWith('.json') ? `${why} This is YAML, so convert it to JSON.` : why,
+    what: `${lead} ${edit}.${asJson} ${caution}`.trim(),
+    why,
     command: routes.map(({ route }) => `- ${route}`).join('\n'),
   }
 }

@@ -1,19 +1,29 @@
-/** The one rule that says whether the recent writes of a route mostly work. Pure. */
-import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
-import { longestWaitMs } from '../../config/settle.ts'
-import { NO_ROUTE, RECENT_WRITES, STALE, WORKED } from '../records/types.ts'
-import { countedWrites, inOrder, laterThan, type CountedWrite } from './counted-writes.ts'
-import { isoTime, isRecent, routeRecords, writersOf, type Recorded } from './evidence.ts'
-import type { Finding } from './finding.ts'
+/** The one rule that says whether the recent writes of a route mostly work. */
+import { groupBy, maxBy, sumBy, unique } from '../../../base/lists.ts'
+import { longestWaitMs } from '../../../config/settle.ts'
+import { NO_ROUTE, RECENT_WRITES, STALE, TRANSIENT, WORKED } from '../../records/types.ts'
+import { remedyFor } from '../../remedies/remedies.ts'
+import type { Overview } from '../../views.ts'
+import { ago, counted, listNames, readable, sentence, thousands } from '../../words.ts'
+import { countedWrites, inOrder, laterThan, type CountedWrite } from '../counted-writes.ts'
+import {
+  isoTime,
+  isRecent,
+  NAMED_SENDERS,
+  routeRecords,
+  writersOf,
+  type Recorded,
+} from '../evidence.ts'
+import type { ApiFailing, Finding, WritesRefused } from '../finding.ts'
 import {
   FAILURES_IN_A_ROW,
   hasLasted,
   isFailingNow,
   isOngoing,
-  NAMED_SENDERS,
   REFUSALS_IN_A_ROW,
   streakOf,
-} from './streaks.ts'
+} from '../streaks.ts'
+import { atReplica, nameReason, nameRoute, nameWriters, type Described } from '../wording.ts'
 
 /** So many failures beside a success are ordinary. So many successes in a row show that a route has recovered. */
 export const HANDFUL = 5
@@ -210,4 +220,90 @@ function hasWorked({ result }: CountedWrite): boolean {
 
 function countOf(writes: Writes): number {
   return sumBy(writes, ({ count }) => count)
+}
+
+export function describeFailing(finding: ApiFailing, overview: Overview, now: number): Described {
+  const { routes, reason } = finding
+  const where =
+    routes.length > 3 ? counted(routes.length, 'route') : listNames(routes.map(nameRoute))
+  return {
+    title: `${nameWrites(finding)} ${reason === 'unreachable' ? 'have failed' : 'fail'} at the API.`,
+    text: describeCounts(finding, `to ${where}`, now),
+    detail: RECOVERY,
+    advice: remedyFor(reason, { overview }),
+  }
+}
+
+/** Until the API responds again, `api_unreachable` says more. */
+export function repeatsUnreachable({ reason }: ApiFailing, other: Finding): boolean {
+  return reason === 'unreachable' && other.kind === 'api_unreachable'
+}
+
+export function describeRefused(
+  finding: WritesRefused,
+  overview: Overview,
+  now: number,
+): Described {
+  const { route, reason, count, writes = count } = finding
+  const which = route === NO_ROUTE ? 'with a token but without a route' : `to ${nameRoute(route)}`
+  const refused = count < writes ? 'are often refused' : 'are refused'
+  return {
+    title: `${nameWrites(finding)} ${TRANSIENT.has(reason) ? 'were told to try again' : refused}.`,
+    text: describeCounts(finding, which, now),
+    detail: RECOVERY,
+    advice: remedyFor(reason, { who: nameWriters(finding), route, overview }),
+  }
+}
+
+/** These findings name the cause of the refusals, and have its remedy. */
+export function repeatsCause({ reason }: WritesRefused, { kind, severity }: Finding): boolean {
+  if (severity !== 'action') return false
+  if (reason === 'unavailable') return kind === 'store_failing'
+  return reason === 'stale' && (kind === 'below_floor' || kind === 'mark_too_high')
+}
+
+const RECOVERY = 'This finding ends at the latest when five writes in a row work.'
+
+function nameWrites({ name }: ApiFailing | WritesRefused): string {
+  return name === undefined ? 'Writes' : `The writes of ${readable(name)}`
+}
+
+/** `None of the last 200 writes to /jobs has worked: 200 were stale, the last 1 s ago.` 0.3.0 counts only failures in a row. */
+function describeCounts(finding: ApiFailing | WritesRefused, where: string, now: number): string {
+  const which = finding.name === undefined ? where : 'under that name'
+  const { count, until, reason, writes = count, reasons = [{ reason, count }] } = finding
+  const last = `the last ${thousands(writes)} writes ${which}`
+  const share =
+    count === writes
+      ? `none of ${last} has worked`
+      : `${thousands(count)} of ${last} have not worked`
+  const others = sumBy(reasons.slice(MAX_REASONS), (one) => one.count)
+  const parts = [
+    ...reasons
+      .slice(0, MAX_REASONS)
+      .map((one) => `${thousands(one.count)} ${describeFailure(one.reason, one.count)}`),
+    ...(others > 0 ? [`${thousands(others)} failed otherwise`] : []),
+  ]
+  const counts =
+    writes === 1
+      ? `the last write ${which} ${describeFailure(reason, 1)},`
+      : `${share}: ${listNames(parts)}, the last`
+  return sentence(`${atReplica(finding)}${counts} ${ago(until, now)}`)
+}
+
+const MAX_REASONS = 4
+
+const FAILURES: ReadonlyMap<string, string> = new Map([
+  ['reset', 'lost the connection to the API'],
+  ['timeout', 'got no response in time'],
+  ['unreachable', 'found no connection to the API'],
+  ['missing', 'had no token'],
+])
+
+/** Completes "3 …". */
+function describeFailure(reason: string, count: number): string {
+  const were = count === 1 ? 'was' : 'were'
+  if (reason === 'stale') return `${were} stale`
+  if (Number(reason) > 0) return `got ${readable(reason)} from the API`
+  return FAILURES.get(reason) ?? `${were} refused (${nameReason(reason)})`
 }

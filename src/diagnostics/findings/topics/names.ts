@@ -1,16 +1,19 @@
-/** The names that writes declare: which are in use, and whether two of them change one URL. Pure. */
-import { NIGHTLY_MS } from '../../base/duration.ts'
-import { groupBy, sumBy } from '../../base/lists.ts'
-import { readablePath } from '../../http/target.ts'
-import { declaredScope } from '../../core/routing/declared.ts'
-import { resolveExample } from '../routes/example.ts'
-import { pathNamesResource } from '../routes/resource-path.ts'
-import type { Routes } from '../../core/routing/route.ts'
-import type { CompiledRoute } from '../../core/routing/scope.ts'
-import { areInConflict, MAX_CONFLICTS, pairOf } from '../records/names.ts'
-import type { Change, Conflict } from '../records/types.ts'
-import { isoTime, type Recorded } from './evidence.ts'
-import type { Finding, NamedWrite, NameView } from './finding.ts'
+/** The names that writes declare: which are in use, and whether two of them change one URL. Names are untrusted client input. */
+import { NIGHTLY_MS } from '../../../base/duration.ts'
+import { groupBy, sumBy } from '../../../base/lists.ts'
+import { declaredScope } from '../../../core/routing/declared.ts'
+import type { Routes } from '../../../core/routing/route.ts'
+import type { CompiledRoute } from '../../../core/routing/scope.ts'
+import { readablePath } from '../../../http/target.ts'
+import { areInConflict, MAX_CONFLICTS, pairOf } from '../../records/names.ts'
+import type { Change, Conflict } from '../../records/types.ts'
+import { resolveExample } from '../../routes/example.ts'
+import { pathNamesResource } from '../../routes/resource-path.ts'
+import type { Overview } from '../../views.ts'
+import { ago, andOthers, readable } from '../../words.ts'
+import { isoTime, type Recorded } from '../evidence.ts'
+import type { Finding, NamedWrite, NamesConflict, NameView } from '../finding.ts'
+import type { Described } from '../wording.ts'
 
 /** The most recently used come first, and the count of all others last. Undefined if no route declares scopes. */
 export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | undefined {
@@ -75,4 +78,29 @@ function declares({ declared }: CompiledRoute, name: string): boolean {
 
 function showChange({ method, names, at }: Change): NamedWrite {
   return { method, names, at: isoTime(at) }
+}
+
+export function describeConflict(
+  { path, earlier, later }: NamesConflict,
+  _: Overview,
+  now: number,
+): Described {
+  const describe = (write: NamedWrite) =>
+    `${readable(write.method, 20)} under ${nameAll(write)}, ${ago(write.at, now)}`
+  return {
+    title: 'One path was changed under two names, which are not fenced against each other.',
+    text: `${readable(path, 80)} got ${describe(earlier)}, and ${describe(later)}.`,
+    detail:
+      'This comes from a sample of the writes, so there may be more such paths. It ends 26 hours after the last such write.',
+    advice: [
+      {
+        what: `If the jobs of ${nameAll(later)} and ${nameAll(earlier)} change the same data, use one name for both, or repeat --scope so that one job holds both names.`,
+        why: "Otherwise keep them away from each other's paths.",
+      },
+    ],
+  }
+}
+
+function nameAll({ names }: NamedWrite): string {
+  return andOthers(readable(names[0] ?? ''), names.length)
 }

@@ -1,8 +1,8 @@
-/** The table of routes in words. It stays short, whatever clients have sent. */
+/** The tables of routes and of names in words. They stay short, whatever clients have sent. */
 import { groupBy, maxBy, roundRobin, sumBy } from '../../base/lists.ts'
-import type { RefusalView, RouteView } from '../findings/finding.ts'
+import type { NameView, RefusalView, RouteView } from '../findings/finding.ts'
+import { nameReason, nameRequest, nameSender, nameUserAgent } from '../findings/wording.ts'
 import { ago, countOf, duration, readable, thousands } from '../words.ts'
-import { nameReason, nameRequest, nameSender, nameUserAgent } from './wording.ts'
 
 export interface RouteLines {
   readonly name: string
@@ -25,19 +25,34 @@ export interface RowLine {
   readonly last: string
 }
 
-const MAX_ROUTES = 20
+export interface NameLine {
+  readonly writes: string
+  readonly name: string
+  readonly last: string
+}
 
-/** For the whole table. Each reason of a route gets an equal share, within these bounds. */
-const ROWS = 48
-const ROWS_PER_REASON = { least: 2, most: 12 }
+/** How much a table lists. Each reason of a route gets an equal share of the rows, from `least` to `most`. */
+interface Size {
+  readonly routes: number
+  readonly names: number
+  readonly rows: number
+  readonly least: number
+  readonly most: number
+}
 
-export function describeRoutes(routes: readonly RouteView[], now: number): RouteLines[] {
+export const FULL: Size = { routes: 20, names: 20, rows: 48, least: 2, most: 12 }
+export const SHORT: Size = { routes: 4, names: 3, rows: 4, least: 1, most: 4 }
+
+export function describeRoutes(
+  routes: readonly RouteView[],
+  size: Size,
+  now: number,
+): RouteLines[] {
   const weight = ({ refusals, writes }: RouteView) =>
     refusals.length > 0 ? 2 : Math.min(1, writes)
-  const shown = new Set(routes.toSorted((a, b) => weight(b) - weight(a)).slice(0, MAX_ROUTES))
+  const shown = new Set(routes.toSorted((a, b) => weight(b) - weight(a)).slice(0, size.routes))
   const reasons = sumBy([...shown], (route) => byReason(route).length)
-  const { least, most } = ROWS_PER_REASON
-  const limit = Math.min(most, Math.max(least, Math.floor(ROWS / reasons)))
+  const limit = Math.min(size.most, Math.max(size.least, Math.floor(size.rows / reasons)))
   const lines = routes
     .filter((route) => shown.has(route))
     .map((route) => ({
@@ -50,10 +65,8 @@ export function describeRoutes(routes: readonly RouteView[], now: number): Route
     }))
   const others = routes.filter((route) => !shown.has(route))
   if (others.length === 0) return lines
-  const text = `${countOf(
-    sumBy(others, ({ writes }) => writes),
-    'write',
-  )}; status --json has them`
+  const writes = sumBy(others, (route) => route.writes)
+  const text = `${countOf(writes, 'write')}${size === FULL ? '; status --json has them' : ''}`
   return [...lines, { name: `(${countOf(others.length, 'more route')})`, mode: '', text, rows: [] }]
 }
 
@@ -111,13 +124,13 @@ function byProgram(rows: readonly RefusalView[]): RefusalView[] {
 }
 
 function describeRow(row: RefusalView, { mode }: RouteView, now: number): RowLine {
-  const { count, reason, handling, isRest, method, sender, until } = row
+  const { count, reason, handling, isRest, method, sender, until, name } = row
   const hasExample = method !== ''
   return {
     count: thousands(count),
     handling: describeDisposition(row, mode),
     isRefused: handling !== 'passed',
-    reason: nameReason(reason),
+    reason: name === undefined ? nameReason(reason) : `name not allowed: ${readable(name, 30)}`,
     request: hasExample ? `${isRest ? 'others, the last: ' : ''}${nameRequest(row)}` : 'others',
     sender: hasExample ? nameSender(sender) : '',
     userAgent: nameUserAgent(row.userAgent),
@@ -132,4 +145,22 @@ function describeDisposition(
   if (handling !== 'observed') return handling
   if (mode === 'enforce' || method === '') return 'let through earlier'
   return reason === 'overlapped' ? 'let through' : 'would be refused'
+}
+
+export function describeNames(names: readonly NameView[], size: Size, now: number): NameLine[] {
+  const listed = names.filter(({ name }) => name !== undefined)
+  const hidden = listed.slice(size.names)
+  const others = names.filter(({ name }) => name === undefined)
+  // The first of several uses is the latest.
+  const describe = (name: string, uses: readonly NameView[]) =>
+    uses.slice(0, 1).map(({ until }) => ({
+      writes: thousands(sumBy(uses, ({ writes }) => writes)),
+      name,
+      last: ago(until, now),
+    }))
+  return [
+    ...listed.slice(0, size.names).flatMap((use) => describe(readable(use.name ?? ''), [use])),
+    ...describe(`(${countOf(hidden.length, 'more name')})`, hidden),
+    ...describe('(other names)', others),
+  ]
 }

@@ -1,11 +1,8 @@
-/** Findings about the writes that were refused, or would be if their route enforced. Pure. */
-import { groupBy, maxBy, roundRobin, sumBy, unique } from '../../base/lists.ts'
-import { isReadOnly, readingWord } from '../../base/methods.ts'
-import { MAX_SUGGESTIONS } from '../suggest/draft.ts'
-import { suggestPassing } from '../suggest/reads.ts'
-import { suggestRoutes } from '../suggest/suggest.ts'
-import { requestKey, senderKey } from '../records/passed.ts'
-import { hasUnlisted, routeKey } from '../records/refusal-table.ts'
+/** The writes that were refused, or would be if their route enforced. */
+import { groupBy, maxBy, roundRobin, sumBy, unique } from '../../../base/lists.ts'
+import { isReadOnly, readingWord } from '../../../base/methods.ts'
+import { requestKey, senderKey } from '../../records/passed.ts'
+import { hasUnlisted, routeKey } from '../../records/refusal-table.ts'
 import {
   CHECK_FAILED,
   OVERLAPPED,
@@ -14,19 +11,42 @@ import {
   type Example,
   type Mode,
   type RefusalGroup,
-} from '../records/types.ts'
+} from '../../records/types.ts'
+import type { Advice } from '../../remedies/advice.ts'
+import { remedyFor } from '../../remedies/remedies.ts'
+import { askIfReads, remedyNoRoute } from '../../remedies/routes.ts'
+import { MAX_SUGGESTIONS } from '../../suggest/draft.ts'
+import { suggestPassing } from '../../suggest/reads.ts'
+import { suggestRoutes } from '../../suggest/suggest.ts'
+import type { Overview } from '../../views.ts'
+import { ago, countOf, listFirst } from '../../words.ts'
 import {
   isoTime,
   isRecent,
   lastTimes,
+  NAMED_SENDERS,
   routeRecords,
   showExample,
   writersOf,
   type Evidence,
-} from './evidence.ts'
-import type { Finding, NoRoute, PossibleRead, Refusals, Severity, WriteExample } from './finding.ts'
-import { NAMED_SENDERS } from './streaks.ts'
-import { withoutMisjudged } from './wrong-marks.ts'
+} from '../evidence.ts'
+import type {
+  Finding,
+  NoRoute,
+  PossibleRead,
+  Refusals,
+  Severity,
+  WriteExample,
+} from '../finding.ts'
+import {
+  nameReason,
+  nameRequest,
+  nameRoute,
+  nameWriter,
+  nameWriters,
+  type Described,
+} from '../wording.ts'
+import { withoutMisjudged } from '../wrong-marks.ts'
 
 type Judged = RefusalGroup & {
   readonly severity: Severity
@@ -45,7 +65,7 @@ export function* judgeRefusals(evidence: Evidence): Iterable<Finding> {
   const groups = routeRecords(evidence).flatMap(({ rows, mode }) =>
     rows
       .filter(({ until }) => isRecent(until, evidence.now))
-      // `recent-writes.ts` judges whether refused stale writes are the fence at work.
+      // `writes.ts` judges whether refused stale writes are the fence at work.
       .filter(({ handling, reason }) => handling !== 'refused' || !STALE.has(reason))
       .filter((group) => hasUnlisted(group) || !hasPassed(group, senderKey(group.example)))
       .map((group) => ({ ...group, hasPassed: hasPassed(group, requestKey(group.example)) }))
@@ -62,7 +82,7 @@ function isCorrectable({ handling, reason }: RefusalGroup): boolean {
   return handling === 'observed' && reason !== 'stale' && reason !== OVERLAPPED
 }
 
-/** A write needs action while it is let through that enforcing would stop. `recent-writes.ts` judges real refusals. */
+/** A write needs action while it is let through that enforcing would stop. `writes.ts` judges real refusals. */
 function severityOf(
   group: Omit<Judged, 'severity'>,
   mode: Mode | undefined,
@@ -182,4 +202,69 @@ function factsOf(groups: Alike) {
     writers: writersOf(named).slice(0, NAMED_SENDERS),
     example: showExample(example),
   }
+}
+
+export function describeUnordered(finding: Refusals, _: Overview, now: number): Described {
+  const { kind, severity, route, count, until } = finding
+  const from = `to ${nameRoute(route)} from ${nameWriters(finding)}`
+  const last = count === 1 ? ago(until, now) : `the last ${ago(until, now)}`
+  const when = severity === 'note' ? ' before the route enforced' : ''
+  const advice = remedyFor('landed_late')
+  if (kind === 'stale_forwarded') {
+    const text = `${countOf(count, 'stale write')} ${from} ${count === 1 ? 'was' : 'were'} forwarded, ${last}.`
+    return { title: `Late writes were let through${when}.`, text, advice }
+  }
+  return {
+    title: `Writes of two owners overlapped${when}.`,
+    text: `${countOf(count, 'write')} ${from} had not ended when a newer owner's began, ${last}.`,
+    detail: 'Enforcing holds the newer write back.',
+    advice,
+  }
+}
+
+/** The table of routes has the details. */
+export function describeListed(
+  finding: Refusals | NoRoute,
+  overview: Overview,
+  now: number,
+): Described {
+  const { severity, handling, count, until } = finding
+  const isUnrouted = finding.kind === 'no_route'
+  const writes = `${countOf(count, 'write')} ${isUnrouted ? 'without a route' : `to ${nameRoute(finding.route)}`}`
+  const reason = isUnrouted ? '' : `: ${nameReason(finding.reason)}`
+  const detail = `${count === 1 ? 'That' : 'The last'} was ${ago(until, now)}.`
+  const advice = isUnrouted ? remedyNoRoute(finding, overview) : remedyRefusals(finding, overview)
+  const say = (fate: string, text = '') => ({
+    title: `${writes} ${fate}${reason}.`,
+    text,
+    detail,
+    advice,
+  })
+  if (handling === 'refused') return say(count === 1 ? 'was refused' : 'were refused')
+  if (handling === 'passed') {
+    return severity === 'note'
+      ? say('passed unfenced', 'The settings ask for that.')
+      : say('passed unfenced', 'A token came with such a write, but no route compares it.')
+  }
+  return severity === 'note'
+    ? say('would be refused now', 'The proxy did not enforce then.')
+    : say('would be refused')
+}
+
+function remedyRefusals(finding: Refusals, overview: Overview): Advice[] {
+  const { handling, reason, route, example, uncorrected } = finding
+  if (handling === 'passed') return []
+  const questions = askIfReads(finding, overview)
+  if (questions.length > 0 && isReadOnly(example.method)) return questions
+  if (uncorrected?.length === 0) return questions
+  const who = uncorrected ? listFirst(uncorrected.map(nameWriter)) : nameWriters(finding)
+  const request = nameRequest(uncorrected?.[0] ?? example)
+  return [...remedyFor(reason, { who, request, route, overview }), ...questions]
+}
+
+/** `writes_refused` has the same writes, and their remedy, unless some of them may only read. */
+export function repeatsRefused(finding: Refusals, other: Finding): boolean {
+  const { handling, route, reason, reads = [] } = finding
+  if (handling !== 'refused' || reads.length > 0 || other.kind !== 'writes_refused') return false
+  return other.route === route && other.reason === reason
 }

@@ -1,0 +1,227 @@
+/** The API: whether the proxy reaches it, and whether `responseTimeout` and `settle` cover its work. */
+import { formatDuration } from '../../../base/duration.ts'
+import { groupBy, maxBy } from '../../../base/lists.ts'
+import {
+  combineSettleRules,
+  longestSettleMs,
+  needsSettle,
+  outlastsSettle,
+  type SettleRule,
+} from '../../../base/settle.ts'
+import type { Config, Route } from '../../../config/config.ts'
+import { settleRuleOf } from '../../../config/settle.ts'
+import { unmatchedMode } from '../../../core/routing/modes.ts'
+import type { Resolution } from '../../../core/routing/route.ts'
+import { recentOf } from '../../records/recent.ts'
+import {
+  NO_ROUTE,
+  type Example,
+  type Records,
+  type RouteRecord,
+  type SlowWrite,
+} from '../../records/types.ts'
+import { remedyFor } from '../../remedies/remedies.ts'
+import { resolveExample } from '../../routes/example.ts'
+import type { Overview } from '../../views.ts'
+import { ago, countOf, duration, readable, sentence } from '../../words.ts'
+import { isoTime, isRecent, latest, routeRecords, showExample, type Recorded } from '../evidence.ts'
+import type { ApiFailing, Finding, SettleNotConfigured, TimeLimit } from '../finding.ts'
+import { factsOf, hasLasted, isFailingNow, RESTART_MS, streakOf } from '../streaks.ts'
+import { atReplica, nameRequest, nameRoute, nameWriter, type Described } from '../wording.ts'
+
+export function* judgeUnreachable(evidence: Recorded): Iterable<Finding> {
+  const { reports, now } = evidence
+  for (const { replica, records } of reports) {
+    const streak = records.unreachable
+    if (streak === undefined || !isRecent(streak.until, now)) continue
+    const alike = reports
+      .map((other) => other.records)
+      .filter(({ upstream }) => upstream === records.upstream)
+    const lastResponseAt = latest(alike.map(respondedAt))
+    // The same address may lead to another API at each replica, so a response there does not end a current outage.
+    const isCurrent = hasLasted(streak) && now - streak.until < RESTART_MS
+    if (!isCurrent && lastResponseAt > streak.until) continue
+    const writes = alike
+      .flatMap(({ routes }) => routes.flatMap((record) => recentOf(record).counted))
+      .filter(({ result, until }) => result === 'unreachable' && until >= lastResponseAt)
+    const failsEveryWrite = isFailingNow(streakOf(writes), evidence)
+    const severity = hasLasted(streak) || failsEveryWrite ? 'action' : 'warning'
+    yield { kind: 'api_unreachable', severity, replica, routes: [], ...factsOf(streak) }
+  }
+}
+
+function respondedAt(records: Records): number {
+  return records.respondedAt ?? latest(records.routes.map(({ lastSuccessAt }) => lastSuccessAt))
+}
+
+export function describeUnreachable(
+  finding: ApiFailing,
+  overview: Overview,
+  now: number,
+): Described {
+  const { severity, count, until, reason, replica } = finding
+  const { upstream, replicas } = overview
+  const where = atReplica({ replica, isLocal: replicas.length > 0 })
+  // Each replica may have an API of its own.
+  const api =
+    replica !== undefined || reason.includes(upstream) ? '' : ` to ${readable(upstream, 100)}`
+  return {
+    title: severity === 'action' ? 'The API cannot be reached.' : 'The API could not be reached.',
+    text: `${where}${countOf(count, 'request')} found no connection${api}, the last ${ago(until, now)}. ${sentence(readable(reason, 300))}`,
+    advice: remedyFor('no_connection'),
+  }
+}
+
+interface Limits {
+  readonly route: string
+  readonly settle: SettleRule
+}
+
+/**
+ * Each recorded write is judged by the route that it would have now. So evidence stays when a route is added, renamed
+ * or enforced, and ends when the limit is raised above it.
+ */
+export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
+  const { responseTimeoutMs } = evidence.config.upstream
+
+  const timeouts = withLimits(evidence, ({ timeout }) =>
+    timeout === undefined ? [] : [timeout],
+  ).filter(({ settle, limitMs }) => !settle.isConfigured && limitMs >= responseTimeoutMs)
+  for (const writes of groupBy(timeouts, ({ route }) => route))
+    yield timeLimit(
+      'response_timeout',
+      maxBy(writes, ({ at }) => at),
+      responseTimeoutMs,
+    )
+
+  // A write that has timed out has often taken a little longer than its limit, too.
+  const timedOut = new Set(timeouts.map(({ route }) => route))
+  const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue])
+    .filter(({ settle, durationMs }) => outlastsSettle(durationMs, settle))
+    .filter(({ settle, route }) => settle.isConfigured || !timedOut.has(route))
+  for (const writes of groupBy(slow, ({ route }) => route)) {
+    const slowest = maxBy(writes, ({ durationMs }) => durationMs)
+    const finding = timeLimit('settle_too_short', slowest, longestSettleMs(slowest.settle))
+    yield slowest.settle.isConfigured ? finding : { ...finding, isDefault: true }
+  }
+
+  const unfinished = withLimits(evidence, (record) => record.unfinished).filter(
+    ({ settle, status }) => needsSettle(status, settle),
+  )
+  for (const writes of groupBy(unfinished, ({ route, status }) => `${status} ${route}`)) {
+    const { route, status, at } = maxBy(writes, (write) => write.at)
+    yield { kind: 'settle_not_configured', severity: 'note', route, status, at: isoTime(at) }
+  }
+}
+
+function timeLimit(kind: TimeLimit['kind'], write: SlowWrite & Limits, limitMs: number): TimeLimit {
+  const { route, example, at, durationMs } = write
+  return {
+    kind,
+    severity: 'action',
+    route,
+    example: showExample(example),
+    at: isoTime(at),
+    durationMs,
+    limitMs,
+  }
+}
+
+/** The writes of the last 26 hours that are fenced, or will be once the proxy enforces. */
+function withLimits<T extends { readonly example: Example; readonly at: number }>(
+  evidence: Recorded,
+  writesOf: (record: RouteRecord) => readonly T[],
+): (T & Limits)[] {
+  return routeRecords(evidence).flatMap((record) =>
+    writesOf(record)
+      .filter(({ at }) => isRecent(at, evidence.now))
+      .flatMap((write) => {
+        const limits = findLimits(evidence, write.example, record)
+        return limits === undefined ? [] : { ...write, ...limits }
+      }),
+  )
+}
+
+function findLimits(evidence: Recorded, example: Example, record: RouteRecord): Limits | undefined {
+  const { config, routes } = evidence
+  const resolution = resolveExample(routes, example)
+  if (resolution.kind === 'unmatched' && unmatchedMode(config) === 'observe')
+    return { route: NO_ROUTE, settle: settleRuleOf(config) }
+  const route = routeOf(resolution) ?? recordedRoute(config, record)
+  if (route === undefined || route.mode === 'pass') return undefined
+  if (route.missingToken === 'pass' && !example.hasToken) return undefined
+  const settle = settleRuleOf(config, route)
+  const { destination: path } = example
+  const other =
+    path === undefined ? undefined : routeOf(resolveExample(routes, { ...example, path }))
+  if (other === undefined || other.mode === 'pass') return { route: route.path, settle }
+  return { route: route.path, settle: combineSettleRules(settle, settleRuleOf(config, other)) }
+}
+
+function routeOf(resolution: Resolution): Route | undefined {
+  return resolution.kind === 'read' || resolution.kind === 'unmatched'
+    ? undefined
+    : resolution.route?.config
+}
+
+/** An example may have no route only because its path was cut, or its method was overridden. */
+function recordedRoute({ routes }: Config, { route, isPass }: RouteRecord): Route | undefined {
+  return isPass ? undefined : routes.find(({ path, mode }) => path === route && mode !== 'pass')
+}
+
+export function describeTimeLimit(finding: TimeLimit, _: Overview, now: number): Described {
+  const { kind, route, example, at, durationMs, limitMs } = finding
+  const write = `${nameRequest(example)} from ${nameWriter(example)}`
+  const limit = formatDuration(limitMs)
+  const settle = route.startsWith('/') ? `the settle of ${nameRoute(route)}` : 'settle'
+  const ends = 'This finding ends when the limit is higher, or 26 hours after the last such write.'
+  if (kind === 'response_timeout') {
+    return {
+      title: "A write has outlasted responseTimeout, and can land after a newer owner's.",
+      text: `${write} got no response in ${limit}, ${ago(at, now)}, and no settle is set.`,
+      detail: ends,
+      advice: [
+        { what: `Raise upstream.responseTimeout, or set ${settle}, above the longest write.` },
+      ],
+    }
+  }
+  const took = duration(durationMs, 'exact')
+  const wait =
+    finding.isDefault === true
+      ? `no settle is set, so newer owners wait only ${limit}`
+      : `settle is ${limit}`
+  return {
+    title: 'The settle time is too short.',
+    text: `${write} took ${took}, ${ago(at, now)}, but ${wait}.`,
+    detail: `After a crash, a store outage or a responseTimeout, such a write can land after a newer owner's. ${ends}`,
+    advice: [
+      {
+        what: `Set ${settle} above the longest write, which is at least ${took}.`,
+        why: "Include its time in the API's queue. If the request only reads, as a subscription does, give it a route with mode: pass instead.",
+      },
+    ],
+  }
+}
+
+export function describeUnfinished(
+  { route, status, at }: SettleNotConfigured,
+  _: Overview,
+  now: number,
+): Described {
+  const remedy =
+    status < 400
+      ? {
+          what: 'Set settle to the longest time that its queue needs.',
+          why: `If the ${status} is final, remove it from settleAfter instead.`,
+        }
+      : {
+          what: "Set settle above the longest write, or raise the gateway's timeout.",
+          why: 'Until then, newer owners wait for as long as upstream.responseTimeout.',
+        }
+  return {
+    title: `The API may keep working after a ${status}.`,
+    text: `A write to ${nameRoute(route)} got one ${ago(at, now)}, and no settle is set.`,
+    detail: 'The proxy cannot see when that work ends.',
+    advice: [remedy],
+  }
+}

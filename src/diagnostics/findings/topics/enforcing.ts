@@ -1,0 +1,248 @@
+/** Whether anything is enforced, and when an observing proxy can begin to enforce. */
+import { formatDuration } from '../../../base/duration.ts'
+import { maxBy, sumBy, unique } from '../../../base/lists.ts'
+import { capitalized } from '../../../base/text.ts'
+import { parseToken } from '../../../base/token.ts'
+import { wasLetThrough } from '../../diagnosis/entries.ts'
+import { isOutlier } from '../../diagnosis/high-mark.ts'
+import { hasUnlisted } from '../../records/refusal-table.ts'
+import { NO_ROUTE, OVERLAPPED, STALE, TRANSIENT, type RouteRecord } from '../../records/types.ts'
+import { inSequence, type Advice } from '../../remedies/advice.ts'
+import { serveCommand } from '../../remedies/commands.ts'
+import { remedyFor } from '../../remedies/remedies.ts'
+import type { Overview, RecentEntry } from '../../views.ts'
+import {
+  ago,
+  command,
+  counted,
+  countOf,
+  listFirst,
+  readable,
+  thousands,
+  zonedTime,
+} from '../../words.ts'
+import { isoTime, isRecent, latest, routeRecords, type Recorded } from '../evidence.ts'
+import type { Finding, NotEnforcing, NothingFencedYet } from '../finding.ts'
+import { countWrites } from '../route-table.ts'
+import { nameRequest, nameUserAgent, type Described } from '../wording.ts'
+
+export function* judgeEnforcement(evidence: Recorded): Iterable<Finding> {
+  const { config, reports, now } = evidence
+  const since = Math.min(now, ...reports.map(({ records }) => records.since))
+  const enforcing = config.routes.filter(({ mode }) => mode === 'enforce').length
+  const observing = config.routes.filter(({ mode }) => mode === 'observe').length
+  if (observing > 0 || enforcing === 0) {
+    const byFlag = config.observe !== undefined
+    const facts = { enforcing, observing, byFlag, ...factsOfObserved(evidence, since) }
+    yield { kind: 'not_enforcing', severity: 'warning', ...facts }
+  }
+  // 0.3.0 has no digest. It also takes a 401 for a success.
+  const hasWorked = reports.some(
+    ({ records }) =>
+      records.digest !== undefined && records.routes.some(({ lastFencedAt }) => lastFencedAt > 0),
+  )
+  if (enforcing === 0 || hasWorked) return
+  const writes = sumBy(routeRecords(evidence), countWrites)
+  yield { kind: 'nothing_fenced_yet', severity: 'warning', since: isoTime(since), writes }
+}
+
+function factsOfObserved(evidence: Recorded, recordingSince: number) {
+  const { now } = evidence
+  // Only a route that now enforces takes its observed writes out of the totals.
+  const observed = routeRecords(evidence).filter(
+    ({ route, mode, observed }) => observed > 0 && (mode !== 'enforce' || route === NO_ROUTE),
+  )
+  const listed = observed.flatMap(({ rows }) => rows).filter(wouldBeRefused)
+  const dropped = observed.flatMap((record) => record.dropped ?? []).filter(wouldBeRefused)
+  const last = maxBy([...listed, ...dropped], ({ until }) => until)
+  // No later write corrects one that still has no route.
+  const lacksRoute = listed.some(({ route, until }) => route === NO_ROUTE && isRecent(until, now))
+  const unlistedUntil = latest([
+    ...listed
+      .filter(needsCorrection)
+      .filter(hasUnlisted)
+      .map(({ until }) => until),
+    ...dropped.filter(needsCorrection).map(({ openUntil }) => openUntil),
+  ])
+  return {
+    since: isoTime(maxBy(observed, ({ since }) => -since)?.since ?? recordingSince),
+    writes: sumBy(observed, (record) => record.observed),
+    wouldRefuse: sumBy([...listed, ...dropped], ({ count }) => count),
+    until: last && isoTime(last.until),
+    unlistedUntil: isRecent(unlistedUntil, now) ? isoTime(unlistedUntil) : undefined,
+    isPassing: last && !lacksRoute && observed.some((one) => one.lastSuccessAt > last.until),
+    withoutSuccess: withoutSuccess(observed.filter(({ mode }) => mode === 'observe')),
+  }
+}
+
+function wouldBeRefused({ handling, reason }: { handling: string; reason: string }): boolean {
+  return handling === 'observed' && reason !== OVERLAPPED
+}
+
+function needsCorrection({ reason }: { reason: string }): boolean {
+  return !STALE.has(reason) && !TRANSIENT.has(reason)
+}
+
+function withoutSuccess(observed: readonly RouteRecord[]): NotEnforcing['withoutSuccess'] {
+  const answers = observed.flatMap((record) => record.answers ?? [])
+  const status = maxBy(answers, ({ best }) => -best)?.best
+  if (status !== undefined && status < 400) return undefined
+  return { count: sumBy(answers, ({ count }) => count), status }
+}
+
+export function describeNothingFenced(
+  { since, writes }: NothingFencedYet,
+  _: Overview,
+  now: number,
+): Described {
+  const time = zonedTime(Date.parse(since), now)
+  if (writes === 0)
+    return {
+      title: 'No write yet.',
+      text: `None has come through the proxy since ${time}.`,
+      advice: [],
+    }
+  return {
+    title: 'No write is known to work with these settings.',
+    text: 'This ends when a write passes the fence, and the API answers below 400.',
+    detail: `${countOf(writes, 'write', 'has', 'have')} come since ${time}, but those from before a change of the routes or the upstream do not count.`,
+    advice: [],
+  }
+}
+
+export function repeatsFailures(_: NothingFencedYet, { kind }: Finding): boolean {
+  return kind === 'writes_failing' || kind === 'writes_refused'
+}
+
+const ALL_PASS: Described = {
+  title: 'Nothing is fenced.',
+  text: 'Every route has mode: pass, so no token is compared or recorded.',
+  advice: [
+    {
+      what: 'Remove mode: pass from the routes that write.',
+      why: 'To try that first, use mode: observe.',
+    },
+  ],
+}
+
+const SEND_TRAFFIC = 'Send the traffic of all workers through the proxy, and look here again.'
+
+export function describeNotEnforcing(
+  finding: NotEnforcing,
+  overview: Overview,
+  now: number,
+): Described {
+  const { enforcing, observing, byFlag, writes, wouldRefuse, until, isPassing } = finding
+  if (observing === 0 && !byFlag) return ALL_PASS
+  const title =
+    enforcing === 0
+      ? 'Not enforcing yet.'
+      : `${capitalized(counted(observing, 'route'))} ${observing === 1 ? 'does' : 'do'} not enforce yet.`
+  if (writes === 0)
+    return { title, text: 'No write has been observed yet.', advice: [{ what: SEND_TRAFFIC }] }
+  const share = `${wouldRefuse === 0 ? 'none' : thousands(wouldRefuse)} of ${countOf(writes, 'observed write')}`
+  const last = until === undefined ? '' : `, the last ${ago(until, now)}`
+  const passing = isPassing && until !== undefined ? zonedTime(Date.parse(until), now) : undefined
+  const warnings = warnOfUncorrected(overview)
+  const isCorrected = passing !== undefined && warnings.length === 0
+  const since = isCorrected ? ` Every write after ${passing} would have passed.` : ''
+  const steps = findObstacle(finding, overview, now) ?? [
+    ...warnings,
+    enforce(finding, passing, warnings.length > 0, overview),
+  ]
+  return {
+    title,
+    text: `Enforcing would have refused ${share} since ${zonedTime(Date.parse(finding.since), now)}${last}.${since}`,
+    advice: inSequence([...checkMark(overview), ...steps]),
+  }
+}
+
+/** The steps that must come before the advice to enforce. */
+function findObstacle(
+  finding: NotEnforcing,
+  overview: Overview,
+  now: number,
+): Advice[] | undefined {
+  const { observing, isPassing, unlistedUntil, withoutSuccess } = finding
+  const needsAction = (kind: Finding['kind']) =>
+    overview.findings.some((one) => one.kind === kind && one.severity === 'action')
+  const runAgain = [{ what: 'Then run the jobs, and look here again.' }]
+  if (needsAction('mark_too_high') || needsAction('locked_out'))
+    return [{ what: 'Keep observing until the mark is corrected.' }]
+  if (needsAction('no_route')) return runAgain
+  if (withoutSuccess?.status !== undefined) {
+    const { count, status } = withoutSuccess
+    const what = `Do not enforce yet: ${countOf(count, 'write')} would have passed, but the lowest status of the API was ${status}.`
+    return [{ what }, ...remedyFor(String(status), { overview })]
+  }
+  if (needsAction('refusals') && !isPassing) return runAgain
+  if (unlistedUntil !== undefined) {
+    const what = `Keep observing. Some writes that would be refused are only counted, as "others", the last ${ago(unlistedUntil, now)}.`
+    const why =
+      'The proxy cannot tell whether you have corrected them, so this step ends 26 hours after the last.'
+    return [{ what, why }]
+  }
+  // Without a route, the proxy starts only with --observe.
+  if (observing === 0) return [{ what: SEND_TRAFFIC }]
+  return withoutSuccess && [{ what: 'Run a job with a token, and look here again.' }]
+}
+
+/** One token far below its mark is too little for `mark_too_high`. */
+function checkMark({ findings, recent, leases }: Overview): Advice[] {
+  const isKnown = findings.some(({ kind }) => kind === 'mark_too_high' || kind === 'locked_out')
+  const doubtful = leases || isKnown ? undefined : recent.find(isFarBelowMark)
+  if (doubtful === undefined) return []
+  const { scope = '', token = '', mark = '' } = doubtful
+  return [
+    {
+      what: `Before you enforce, check the mark of ${readable(scope)}: the token ${readable(token)} was far below ${readable(mark)}.`,
+      why: 'If the mark is wrong, enforcing locks the owner out.',
+      command: command('show', scope),
+    },
+  ]
+}
+
+function isFarBelowMark(entry: RecentEntry): boolean {
+  const { event, mark = '', token = '' } = entry
+  const isForwarded = event === 'stale_write' && wasLetThrough(entry)
+  return isForwarded && isOutlier(parseToken(mark), parseToken(token))
+}
+
+function warnOfUncorrected({ findings }: Overview): Advice[] {
+  return findings.flatMap((finding) => {
+    if (finding.kind !== 'refusals' || finding.severity !== 'action') return []
+    const requests = unique(
+      (finding.uncorrected ?? []).map(({ userAgent, ...request }) =>
+        userAgent === undefined
+          ? nameRequest(request)
+          : `${nameRequest(request)} (${nameUserAgent(userAgent)})`,
+      ),
+    )
+    if (requests.length === 0) return []
+    const how =
+      finding.reason === 'missing' ? 'with a token since' : 'since in a form that would pass'
+    const [has, it] = requests.length === 1 ? ['has', 'it'] : ['have', 'them']
+    return { what: `${listFirst(requests)} ${has} not come ${how}, so enforcing may refuse ${it}.` }
+  })
+}
+
+/** `passing` is the time since which every write would have passed, after some that would not. */
+function enforce(
+  { byFlag }: NotEnforcing,
+  passing: string | undefined,
+  hasWarnings: boolean,
+  { launch, settings }: Overview,
+): Advice {
+  const also = hasWarnings ? ', and you have corrected or moved those writers' : ''
+  const waitMs = settings.longestWaitMs ?? settings.responseTimeoutMs + settings.settleMs
+  const first = `When every job has run once${passing === undefined ? '' : ` since ${passing}`}${also}, stop all writes, and wait ${formatDuration(waitMs)}.`
+  const why =
+    'The proxy knows nothing about a job that has not run yet, and will not wait for writes that it has only observed.'
+  if (!byFlag)
+    return { what: `${first} Then set mode: enforce on the routes that observe, and reload.`, why }
+  return {
+    what: `${first} Then restart the proxy without --observe, in the same directory and environment.`,
+    why,
+    command: launch && serveCommand({ ...launch, observe: false }, launch.given),
+  }
+}

@@ -1,0 +1,24 @@
+/** One step that an operator can take. */
+export interface Advice {
+  /** The whole step, with its placeholders and its risk: the short form of `status` prints only this and `command`. */
+  readonly what: string
+  /** Background, and other choices. */
+  readonly why?: string | undefined
+  /** What to type in a terminal, or to put into a file. */
+  readonly command?: string | undefined
+  /** It completes the advice before it. */
+  readonly isNextStep?: true
+  /** It says that nothing needs to be done. Leave it out next to other advice that needs action. */
+  readonly isNothing?: true
+}
+
+/** Makes one remedy of steps that belong together. */
+export function inSequence(steps: readonly Advice[]): Advice[] {
+  return steps.map((step, i) => (i === 0 ? step : { ...step, isNextStep: true }))
+}
+
+/** The first of several remedies, with all its steps. */
+export function firstRemedy(advice: readonly Advice[]): Advice[] {
+  const second = advice.findIndex(({ isNextStep }, i) => i > 0 && isNextStep !== true)
+  return advice.slice(0, second === -1 ? undefined : second)
+}

@@ -1,0 +1,305 @@
+/**
+ * The remedy for each cause, for `status`, `show` and the page. The first remedy of a cause is the usual one. A printed
+ * command works as printed, and none lets a stale token pass without saying so. Pure.
+ */
+import { mayRejectHost } from '../../http/headers.ts'
+import type { Overview } from '../views.ts'
+import { command, listFirst, readable } from '../words.ts'
+import { inSequence, type Advice } from './advice.ts'
+import { fileWithRoutes, moveIntoFile, nameHeaders, runCommand, storeCommand } from './commands.ts'
+
+/** What is known about the writes. Names are ready for display, but `route` and `scope` are exact. */
+export interface Context {
+  /** Their senders. */
+  readonly who?: string | undefined
+  /** One of them, such as `PUT /jobs/17`. */
+  readonly request?: string | undefined
+  readonly route?: string | undefined
+  readonly scope?: string | undefined
+  /** That of an older release lacks some fields. */
+  readonly overview?: Partial<Overview> | undefined
+}
+
+interface Facts extends Pick<Overview, 'launch' | 'leases' | 'upstream'> {
+  readonly who: string
+  readonly request: string
+  readonly scope: string
+  /** The names that the route allows, if its workers name their scopes. */
+  readonly patterns: readonly string[] | undefined
+}
+
+type Remedy = (facts: Facts) => Advice[]
+
+/** `cause` is a key of the table, or a status of the API. */
+export function remedyFor(cause: string, context: Context = {}): Advice[] {
+  const { who = 'the client', request = 'such a request', scope = '', route, overview } = context
+  const { launch, leases = false, upstream = '', routes = [] } = overview ?? {}
+  const patterns = routes.find((one) => one.route === route && one.declare)?.declare
+  const remedy = REMEDIES.get(Number(cause) > 0 ? causeOfStatus(Number(cause)) : cause)
+  if (remedy === undefined) return [{ what: `Read the responses that ${who} gets.` }]
+  return remedy({ who, request, scope, patterns, launch, leases, upstream })
+}
+
+function causeOfStatus(status: number): string {
+  return mayRejectHost(status) ? 'rejected' : 'api_error'
+}
+
+const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
+  missing: (facts) => [
+    // The routes of the file may be meant for these requests.
+    ...moveIntoFile(facts.launch),
+    sendToken(facts),
+    {
+      what: 'If a writer holds no lock, and changes nothing that a job under a lock changes, point it at the API directly.',
+      why: 'If that is impossible, see "Writers that need no fence" in the manual.',
+    },
+  ],
+  malformed: ({ who }) => [
+    {
+      what: `Make ${who} send the token of its lock unchanged, in one header.`,
+      why: 'A token begins with a decimal number, and must not be above token.max. Raise that only if your lock service counts this high.',
+    },
+  ],
+  unissued: ({ who, patterns }) => [
+    {
+      what: `Make ${who} lease the ${patterns ? 'name' : 'scope'} that it writes under, and send the whole token of that lease.`,
+      why: 'A token is valid for one scope, and includes the seal after the ~. For tokens from another lock service, run the proxy without leases.',
+    },
+  ],
+  forbidden: ({ who }) => [
+    {
+      what: `If ${who} should have access, check its key or certificate, and its scopes in the setting clients.`,
+    },
+  ],
+  ambiguous: fitRoutes,
+  unscoped: (facts) => {
+    const { who, patterns, launch } = facts
+    if (patterns === undefined) return fitRoutes(facts)
+    const file = fileWithRoutes(launch)
+    const allow = file ? `declare in ${file}, and reload` : (launch?.given?.variable ?? '--declare')
+    return [
+      {
+        what: `Make ${who} send an allowed name in the header Fencing-Token-Scope. ${nameAllowed(patterns)}`,
+        why: `Check the spelling first, because each name is a lock of its own. Only if it is a new lock, add it to ${allow}.`,
+      },
+    ]
+  },
+  other_scope: ({ who }) => [
+    {
+      what: `Find the other scope that has refused the write of ${who}.`,
+      why: 'A write passes in all of its scopes or in none.',
+      command: 'fencing-proxy history --since 1h',
+    },
+  ],
+  unmatched: ({ who }) => [{ what: `Correct the URL that ${who} uses, or add a route for it.` }],
+  repeated: ({ who }) => [
+    {
+      what: `Make ${who} use a new token for each write.`,
+      why: 'The route has repeat: once. If one owner writes several times, remove that.',
+    },
+  ],
+  stale: findOldOwner,
+  superseded: findOldOwner,
+  invalid: () => [
+    {
+      what: 'Correct the invalid requests that have a token.',
+      why: 'No mode lets them pass. The log has each as request_refused.',
+    },
+  ],
+  'leases-off': () => [
+    {
+      what: 'Restart the proxy with --leases, unless your workers have tokens from another lock service.',
+    },
+  ],
+  invalid_lease: ({ who, patterns }) => [
+    {
+      what: patterns
+        ? `Make ${who} ask for an allowed name. ${nameAllowed(patterns)}`
+        : `Make ${who} ask for a scope that a route makes.`,
+      why: 'If something else is wrong with its request, the response says what.',
+    },
+  ],
+}
+
+const OF_API: Readonly<Record<string, Remedy>> = {
+  // The connection's error has the remedy for its code.
+  no_connection: () => [
+    {
+      what: 'Correct this error, and send a request through the proxy.',
+      why: 'This finding ends with the next response.',
+    },
+  ],
+  unreachable: () => [{ what: 'Repeat the failed writes, if their workers have not.' }],
+  api_error: readApiLog,
+  reset: readApiLog,
+  timeout: readApiLog,
+  rejected: ({ upstream }) => {
+    const host = URL.canParse(upstream) ? new URL(upstream).host : ''
+    const example = host === '' ? '' : `, such as ${readable(host, 100)}`
+    return [
+      {
+        what: `Check the log of the API. If it rejects the Host header, set upstream.host to the address that it expects${example}.`,
+        why: 'For one job, give run --host ADDRESS instead, which works only without upstream.host. Both break a signature that covers Host.',
+      },
+    ]
+  },
+}
+
+const OF_MARKS: Readonly<Record<string, Remedy>> = {
+  landed_late: ({ scope }) => [
+    {
+      what: 'Check the data that the old owners wrote to: they may have replaced newer data.',
+      command:
+        scope === ''
+          ? 'fencing-proxy history --event stale_write,write'
+          : command('history', scope),
+    },
+  ],
+  // The generation comes first, because it is safe whoever has set the mark.
+  mark_too_high: ({ scope, launch }) => [
+    {
+      what: 'If your lock service has begun to count again, or if in doubt, make the workers send a higher generation: 1.N instead of N, for the locks that they take from now on.',
+      why: 'If token.max is set, raise it first. After 1.N comes 2.N.',
+    },
+    {
+      what: 'Only if your lock service never issued this mark, reset it instead. If it did, even before a restart, a reset lets stale owners write again.',
+      why: 'First correct the sender of the wrong token, set token.max, and stop all proxies. Replace TOKEN with a fresh token from the lock service.',
+      command: command(storeCommand(launch, 'reset', '--yes'), scope, 'TOKEN'),
+    },
+  ],
+  below_floor: () => [
+    {
+      what: 'Find the senders. Stop those that are former owners, and let the others lock again.',
+      command: 'fencing-proxy history --event stale_write',
+    },
+    {
+      what: 'If new tokens are stale too, make all workers send a higher generation, such as 1.N instead of N.',
+      why: 'Nothing lowers the floor, not even reset. If token.max is set, raise it first.',
+    },
+  ],
+  marks_lost: (facts) =>
+    resume('If the proxy has only opened the wrong store, start it with the right one.', facts),
+  marks_lost_or_reset: (facts) =>
+    resume('If an operator has reset these marks, do nothing.', facts),
+}
+
+const OF_PROXY: Readonly<Record<string, Remedy>> = {
+  busy: () => [
+    {
+      what: 'See what the writes wait for.',
+      why: 'If nobody waits now, the log lines write_refused name the cause.',
+      command: 'fencing-proxy scopes --waiting',
+    },
+  ],
+  unavailable: () => [{ what: 'Find the cause in the log lines write_refused and store_error.' }],
+  guarantee_check_failed: () => [
+    {
+      what: 'Report this bug in fencing-proxy, with the log lines guarantee_check_failed.',
+      why: 'The proxy could not confirm that these writes were in order, and did not forward them.',
+    },
+  ],
+  store_silent: () => [{ what: 'Check the store, and its disk or network.' }],
+  store_locked: () => [{ what: 'Stop the other process that has the store open.' }],
+  store_error: () => [{ what: 'Correct this error.', why: 'The log lines store_error have more.' }],
+  history_error: () => [
+    {
+      what: 'Check the disk of the data directory.',
+      why: 'The log lines history_warning name the cause.',
+    },
+  ],
+  delay: () => [{ what: 'Look again in a minute.', why: 'If this goes on, it needs action.' }],
+  // These three are codes of conditions.
+  storeFileChanged: ({ launch }) =>
+    inSequence([
+      {
+        what: 'Do not restart the proxy yet. Pause the workers, and save the marks.',
+        command: `fencing-proxy backup ${RESCUED}`,
+      },
+      {
+        what: 'Then stop the proxy, restore the marks, and start it again.',
+        command: `fencing-proxy ${storeCommand(launch, 'restore', RESCUED)}`,
+      },
+    ]),
+  reloadFailed: () => [
+    {
+      what: 'Correct the configuration, and reload. Until then, the proxy cannot start again.',
+      command: 'fencing-proxy reload',
+    },
+  ],
+  configChanged: () => [{ what: 'Undo the change, or reload.', command: 'fencing-proxy reload' }],
+}
+
+const REMEDIES: ReadonlyMap<string, Remedy> = new Map(
+  [OF_CLIENTS, OF_API, OF_MARKS, OF_PROXY].flatMap((table) => Object.entries(table)),
+)
+
+export function hasRemedy(cause: string): boolean {
+  return REMEDIES.has(cause)
+}
+
+const RESCUED = 'rescued-marks.db'
+
+function sendToken({ who, patterns, launch, leases }: Facts): Advice {
+  const withoutLock = leases ? '' : ' If you have no lock service, start the proxy with --leases.'
+  if (patterns === undefined || launch === undefined) {
+    const how = leases
+      ? 'Start it with fencing-proxy run, or acquire a lease in it.'
+      : `Take it from your lock service, and send it in the header ${launch?.tokenHeader ?? 'Fencing-Token'}.`
+    return { what: `Make ${who} send a token. ${how}`, why: withoutLock.trim() }
+  }
+  const [first = ''] = patterns
+  const name = patterns.length > 1 || first.includes('{') ? 'NAME' : first
+  const placeholders = [
+    '{url} stands for the URL of the API.',
+    ...(leases ? [] : ['Take TOKEN from your lock service.']),
+    ...(name === 'NAME' ? [nameAllowed(patterns)] : []),
+  ]
+  return {
+    what: `Make ${who} send a token: start the job like this. ${placeholders.join(' ')}`,
+    why: `Or make it send ${nameHeaders(launch, name)} itself.${withoutLock}`,
+    command: runCommand(launch, name, leases),
+  }
+}
+
+function nameAllowed(patterns: readonly string[]): string {
+  const names = patterns.map((pattern) => readable(pattern))
+  return `The allowed ${names.length > 1 ? 'names are' : 'name is'} ${listFirst(names, 10)}.`
+}
+
+function fitRoutes({ who, request }: Facts): Advice[] {
+  const why = 'fencing-proxy check with that path tells what does not fit.'
+  return [{ what: `Make the routes fit ${request}, or correct ${who}.`, why }]
+}
+
+function findOldOwner({ who }: Facts): Advice[] {
+  return [
+    {
+      what: `Find out why ${who} has an old token, and stop it if it is a former owner.`,
+      why: 'If your lock service has begun to count again, raise the generation of the tokens: see "Generations" in the manual.',
+      command: 'fencing-proxy history --event stale_write',
+    },
+  ]
+}
+
+function readApiLog(): Advice[] {
+  return [{ what: 'Check the log of the API.' }]
+}
+
+/** The recovery from lost marks, for every store. Only the operator can know the generation. */
+function resume(unlessHarmless: string, { launch, leases }: Facts): Advice[] {
+  const workers = leases
+    ? ''
+    : ' With generation 1, the workers must send 1.42 instead of 42, but only for locks that they take from now on.'
+  return inSequence([
+    { what: unlessHarmless },
+    {
+      what: `Otherwise choose a GENERATION above that of every token so far, which is 0 for plain numbers. Raise token.max if it is set.${workers}`,
+      why: 'Restoring a backup is not enough, because it lacks the newest marks.',
+    },
+    {
+      what: "Then stop all proxies, run this in the proxy's directory and environment, and start them again.",
+      why: 'Afterwards, every token of a lower generation is refused in every scope, and all leases have ended.',
+      command: `fencing-proxy ${storeCommand(launch, 'store resume')} --generation GENERATION`,
+    },
+  ])
+}

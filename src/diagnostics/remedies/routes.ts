@@ -1,0 +1,144 @@
+/** What to do about writes that need another route. Only the user knows which writes belong together, so this offers choices. */
+import { unique } from '../../base/lists.ts'
+import { isReadOnly, readingWord } from '../../base/methods.ts'
+import type { NoRoute, PossibleRead, Refusals, Suggestion } from '../findings/finding.ts'
+import { nameRequest } from '../findings/wording.ts'
+import type { Launch, Overview } from '../views.ts'
+import { listNames, readable } from '../words.ts'
+import { inSequence, type Advice } from './advice.ts'
+import {
+  adviseChange,
+  fileWithRoutes,
+  nameHeaders,
+  RESTART,
+  runCommand,
+  serveCommand,
+} from './commands.ts'
+
+/** It stands for the name of the user's lock, and also works as it is. */
+const LOCK = 'my-lock'
+
+export function remedyNoRoute(finding: NoRoute, overview: Overview): Advice[] {
+  const { unroutable } = finding
+  const advice = [...askIfReads(finding, overview), ...offerRoutes(finding, overview)]
+  if (unroutable === undefined) return advice
+  const what = `Write a route for ${nameRequest(unroutable)} yourself, or change that request.`
+  return [...advice, { what, why: readable(unroutable.detail, 400) }]
+}
+
+/** Only the user knows whether a request reads. */
+export function askIfReads({ reads = [] }: Refusals | NoRoute, { launch }: Overview): Advice[] {
+  if (reads.length === 0) return []
+  const requests = listNames(reads.map(nameRequest))
+  const fenced = reads.find(({ suggestion }) => suggestion.kind === 'optional')
+  const lead = `${reads.length > 1 ? 'Do' : 'Does'} ${requests} only read${fenced ? ' when sent without a token' : ''}? If so,`
+  const others = reads.length > 1 ? ', so leave out the line of any that can write' : ''
+  const caution = `Without a token, such a request then passes unfenced${others}.`
+  const why =
+    fenced &&
+    `With missingToken: pass, one that has a token is still fenced. That is offered because ${nameAlike(fenced)} has come with a token.`
+  const routes = reads.map(({ suggestion }) => suggestion)
+  return adviseChange({ lead, caution, why, place: 'start', routes }, launch)
+}
+
+/** The records know only the word by which a request with a token said that it reads. */
+function nameAlike({ method, path }: PossibleRead): string {
+  if (isReadOnly(method)) return `a ${method} request`
+  return `a request with "${readingWord(method, path) ?? ''}" in its last path segment`
+}
+
+function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
+  const { suggestions, replacement, handling, isEnforcing = false } = finding
+  const { launch } = overview
+  const routes = replacement === undefined ? suggestions : [replacement]
+  if (routes.length === 0) return []
+  const place = replacement === undefined ? 'end' : 'all'
+  const caution = describeScopes(routes, isEnforcing)
+  // Scanners send writes without a route, too.
+  const lead = handling === 'refused' ? 'If they are yours,' : 'To fence them,'
+  const keepsNames = replacement === undefined && (isEnforcing || routes[0]?.kind === 'declared')
+  if (keepsNames || launch === undefined) {
+    const why = keepsNames ? 'The present scopes keep their names.' : undefined
+    return adviseChange({ lead, caution, why, place, routes }, launch)
+  }
+  const byPath = {
+    lead: 'Or, for the stricter scopes by path,',
+    caution,
+    why: 'A job then holds such a scope in place of a name.',
+    place,
+    routes,
+  } as const
+  // Leases would refuse the tokens that workers have today.
+  const addsLeases = !overview.leases && finding.hasTokens !== true && !launch.hasRoutes
+  const next = addsLeases ? { ...launch, serve: [...launch.serve, '--leases'] } : launch
+  const hasLeases = overview.leases || addsLeases
+  const withToken = {
+    what: hasLeases
+      ? 'Or, if your workers have tokens of their own, run the proxy without leases, and start each job like this.'
+      : `${START_JOB} Take TOKEN from your lock service.`,
+    why: `Or make the worker itself send ${nameHeaders(launch, LOCK)}.`,
+    command: runCommand(launch, LOCK, false),
+  }
+  const withLease = { what: START_JOB, command: runCommand(launch, LOCK, true) }
+  return [
+    ...inSequence([
+      ...(isEnforcing ? prepareRenaming(lead, overview) : []),
+      ...offerDeclare(isEnforcing, next, addsLeases),
+      hasLeases ? withLease : withToken,
+    ]),
+    ...(hasLeases ? [withToken] : []),
+    ...adviseChange(byPath, next),
+  ]
+}
+
+const START_JOB = 'Then start each job like this. {url} stands for the URL of the API.'
+
+function offerDeclare(isEnforcing: boolean, launch: Launch, addsLeases: boolean): Advice[] {
+  const lead = `${isEnforcing ? 'Then, to' : 'To'} fence every write under the name of its worker's lock,`
+  const caution = `Replace ${LOCK} with your names. Jobs that change the same data must use the same name.`
+  // Writes that pass today must not be refused before their senders have tokens.
+  const observe = launch.observe || !isEnforcing
+
+  // The flag would replace all routes of the file, even those for readers.
+  if (fileWithRoutes(launch) !== undefined) {
+    const mode = observe && !launch.observe ? ', mode: observe' : ''
+    const route = `{ path: '/**', declare: ['${LOCK}']${mode} }`
+    const routes = [{ kind: 'declared', route }] as const
+    return adviseChange({ lead, caution, place: 'all', routes }, launch)
+  }
+  const replaces = launch.hasRoutes ? ' The flag replaces all routes.' : ''
+  const shared = addsLeases ? ' With a shared store, --leases may need the setting advertise.' : ''
+  return [
+    {
+      what: `${lead} ${RESTART}. ${caution}${replaces}`,
+      why: `Give --declare once for each name.${shared}`,
+      command: serveCommand({ ...launch, observe }, { flag: '--declare', patterns: [LOCK] }),
+    },
+  ]
+}
+
+/** The manual has these steps under "Changing scope names". */
+function prepareRenaming(lead: string, { leases }: Overview): Advice[] {
+  const lockOut = leases
+    ? 'If a new name has ever been leased, lease it once there, with fencing-proxy run.'
+    : 'Raise each new scope above all old tokens, with fencing-proxy raise.'
+  return [
+    {
+      what: `${lead} first stop the workers and all proxies. The present scopes cannot cover these writes, and new names have no marks, so an old owner could pass.`,
+    },
+    {
+      what: `Keep the store, and make the first start below on a port that no worker knows, as with --listen 127.0.0.1:18080. ${lockOut}`,
+      why: 'See "Changing scope names" in the manual.',
+    },
+  ]
+}
+
+function describeScopes(routes: readonly Suggestion[], isEnforcing: boolean): string {
+  const scopes = listNames(unique(routes.flatMap(({ scope }) => (scope ? readable(scope) : []))))
+  const [{ kind } = { kind: 'wide' }] = routes
+  if (kind === 'declared') return 'The workers name the scopes of these writes, too.'
+  if (kind !== 'narrow')
+    return `These writes share the scope ${scopes}, so all their workers need one lock, and take turns.`
+  const steps = isEnforcing ? ', after the steps under "Changing scope names" in the manual' : ''
+  return `Each id gets a scope, such as ${scopes}. Does each id have its own lock, and does no other path change it? If not, let the workers name their locks with --declare${steps}.`
+}

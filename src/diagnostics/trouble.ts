@@ -1,0 +1,21 @@
+/** Why the store or the history of a replica cannot be used. */
+
+/**
+ * - `stop`: the proxy is stopping.
+ * - `start`: it has started, and the store has not responded yet.
+ * - `handover`: it has started while its predecessor still has the SQLite store.
+ * - `slow`: a commit or a query is slow.
+ * - `silent`: a commit has had no response for ten seconds.
+ * - `marks_lost`: a shared store has lost marks, and refuses commits.
+ * - `error`: anything else. The text has the error as it came.
+ */
+export type TroubleCode = 'stop' | 'start' | 'handover' | 'slow' | 'silent' | 'marks_lost' | 'error'
+
+export interface Trouble {
+  readonly code: TroubleCode
+  /** Releases up to 0.4.0 have no codes, and read these sentences instead. So keep their words. */
+  readonly text: string
+}
+
+/** A delay that lasts this long needs action. */
+export const LASTING_MS = 10_000
