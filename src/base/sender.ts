@@ -16,6 +16,8 @@ export interface WriteInfo {
   readonly route: string
   readonly scope?: string | undefined
   readonly token?: Token
+  /** A name in `Fencing-Token-Scope` that its route does not allow. It is the client's text, of any length. */
+  readonly refusedName?: string | undefined
   /** This write has spent its token on a `repeat: once` route. */
   readonly once?: boolean
   /** The newer token that has taken the scope over. */

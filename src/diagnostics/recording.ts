@@ -3,6 +3,7 @@ import { digestModes } from '../core/routing/modes.ts'
 import type { ReplicaReport } from './findings/evidence.ts'
 import { formatAddress } from '../base/address.ts'
 import { within, type Clock } from '../base/clock.ts'
+import { checkClientCertificates } from './client-certificates.ts'
 import { RecordKeeper } from './records/keeper.ts'
 import type { Recorder } from './records/recorder.ts'
 import { createFloorCheck } from './marks/floor-check.ts'
@@ -78,8 +79,10 @@ export class Recording {
   /** The part of the report that is in memory. */
   known(): ReplicaReport {
     const { recorder, conditions, config } = this.#dependencies
+    const records = recorder.read()
+    checkClientCertificates(records, conditions, Date.now())
     return {
-      records: recorder.read(),
+      records,
       modes: digestModes(config()),
       conditions: conditions.list(),
       possibleLosses: this.marks.possibleLosses,

@@ -24,7 +24,7 @@ const REPORTED: Readonly<Record<string, Finding['kind']>> = {
   unissued_write: 'refusals',
   guarantee_check_failed: 'refusals',
   request_refused: 'invalid_requests',
-  handshake_failed: 'invalid_requests',
+  'handshake_failed in src/telemetry/proxy/listener.ts': 'invalid_requests',
 }
 
 /** Why nothing lasts after these warnings. */

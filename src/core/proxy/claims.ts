@@ -30,6 +30,8 @@ export type Claims = readonly [Claim, ...Claim[]]
 export interface Unclaimed extends TokenError {
   /** `missingToken` or `missingScope` lets it pass. */
   readonly passes?: boolean
+  /** See `WriteInfo`. */
+  readonly refusedName?: string
 }
 
 export function claimsOf(
@@ -166,9 +168,8 @@ function askForName(target: Covered): string {
 function notAllowed(routes: readonly CompiledRoute[], name: string): Unclaimed {
   const [meant] = routes.flatMap(({ declared }) => meantDeclared(declared, name) ?? [])
   const advice = meant === undefined ? '' : ` Send ${meant}.`
-  return unscoped(
-    `In Fencing-Token-Scope, ${name} fits no pattern of this route.${advice} ${allowedNames(routes)}`,
-  )
+  const problem = `In Fencing-Token-Scope, ${name} fits no pattern of this route.${advice} ${allowedNames(routes)}`
+  return { ...unscoped(problem), refusedName: name }
 }
 
 function unscoped(problem: string): Unclaimed {

@@ -148,8 +148,8 @@ export class Planner {
     if (!('result' in claims)) {
       return { kind: isObserved ? 'observe' : 'fence', rules, path, claims, route, labels }
     }
-    const { result, detail, passes = false } = claims
-    const info = { route: route.label, scope }
+    const { result, detail, refusedName, passes = false } = claims
+    const info = { route: route.label, scope, refusedName }
     const refusal = { kind: 'refuse', rules, info, result, detail } as const
     return passes || isObserved ? letPass(refusal, head, path, passes) : refusal
   }

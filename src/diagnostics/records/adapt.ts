@@ -10,7 +10,7 @@ import {
   type RouteRecord,
 } from './types.ts'
 
-type Evidence = Pick<Records, 'routes' | 'unreachable' | 'respondedAt' | 'leases'>
+type Evidence = Pick<Records, 'routes' | 'unreachable' | 'respondedAt' | 'leases' | 'recentNames'>
 type Earlier = Pick<Records, 'upstream' | 'digest' | 'clientsDigest' | 'leasesDigest'>
 
 export function adapt(records: Evidence, earlier: Earlier, settings: RecordSettings): void {
@@ -25,21 +25,34 @@ export function adapt(records: Evidence, earlier: Earlier, settings: RecordSetti
   if (hasNewDigest || hasNewClients || hasNewLeases) {
     records.leases.refusals = undefined
     records.leases.senders = []
+    records.leases.name = undefined
   }
   for (const record of records.routes) {
     const [mode, digest] = [settings.modeOf(record), settings.digestOf(record)]
+    const ofNames = record.isPass
+      ? []
+      : (records.recentNames ?? []).filter(({ route }) => route === record.route)
     // Of the settings, the records of 0.3.0 have only the upstream and the mode.
     if (hasNewUpstream || mode !== record.mode || digest !== (record.digest ?? digest)) {
       record.recent = createRecentWrites()
       record.refusals = undefined
       record.failures = undefined
+      record.rejections = undefined
+      for (const writes of ofNames) Object.assign(writes, { workedAt: [], failed: [] })
     }
     if (hasNewUpstream) record.answers = undefined
     if (hasNewDigest) record.lastFencedAt = 0
-    if (hasNewClients) forget(record, ({ result }) => result === 'forbidden')
+    if (hasNewClients) {
+      forget(record, isForbidden)
+      for (const writes of ofNames) writes.failed = writes.failed.filter((one) => !isForbidden(one))
+    }
     record.mode = mode
     record.digest = digest
   }
+}
+
+function isForbidden({ result }: RecentWrite): boolean {
+  return result === 'forbidden'
 }
 
 /** The new routes treat the example of this group differently. */

@@ -26,6 +26,8 @@ export const MAX_USER_AGENT = 120
 
 const MAX_PATH = 300
 
+export const MAX_REFUSED_NAME = 100
+
 export class Examples<Write extends RecordedWrite> {
   readonly #describe: Describe<Write>
 
@@ -34,7 +36,7 @@ export class Examples<Write extends RecordedWrite> {
   }
 
   /** Its texts are slices of the request. Call `withOwnTexts` before keeping it. */
-  of(write: Write, { tokenHeader }: RecordSettings): Example {
+  of(write: Write, { tokenHeader }: RecordSettings, refusedName?: string): Example {
     const { method, path, client, remote, proxy } = this.#describe(write)
     const [userAgent] = write.headers.all('user-agent')
     return {
@@ -45,6 +47,7 @@ export class Examples<Write extends RecordedWrite> {
       sender: client ?? remote,
       ...(userAgent && { userAgent: userAgent.slice(0, MAX_USER_AGENT) }),
       ...(proxy && { proxy }),
+      ...(refusedName && { name: boundedName(refusedName) }),
     }
   }
 
@@ -60,6 +63,11 @@ export class Examples<Write extends RecordedWrite> {
 export function withOwnTexts(example: Example): Example {
   const { path, userAgent } = example
   return { ...example, path: shorten(path), ...(userAgent && { userAgent: ownCopy(userAgent) }) }
+}
+
+/** A name that was not allowed can be any text. One that is cut says so. */
+export function boundedName(name: string): string {
+  return ownCopy(name.length > MAX_REFUSED_NAME ? `${name.slice(0, MAX_REFUSED_NAME)}…` : name)
 }
 
 export function shorten(text: string): string {

@@ -39,6 +39,10 @@ export class DeclaredNames {
     use.until = Math.max(use.until, until)
   }
 
+  isInUse(name: string): boolean {
+    return this.#uses.has(name)
+  }
+
   /** A write with these names has changed `target`. */
   compare(method: string, target: string, names: readonly string[], at: number): void {
     const url = urlOf(target)

@@ -151,7 +151,10 @@ export function recentOf({ recent, lastSuccessAt, refusals, failures }: RouteRec
 }
 
 /** See `RecentWrite`. Undefined if the write says nothing about its route, as when its client has given up. */
-function recentResultOf(event: WriteEvent | Unenforced, hasToken: boolean): string | undefined {
+export function recentResultOf(
+  event: WriteEvent | Unenforced,
+  hasToken: boolean,
+): string | undefined {
   if (event.kind === 'refused') {
     if (event.cause !== undefined) return event.cause === CHECK_FAILED ? CHECK_FAILED : WAITED
     return event.result === 'incomplete' ? undefined : event.result
@@ -190,7 +193,7 @@ function isFarBelow(token: Token, mark: Token): boolean {
   return 2n * token < mark && mark - token > 10n
 }
 
-function compactCounted(writes: RecentWrite[]): RecentWrite[] {
+export function compactCounted(writes: RecentWrite[]): RecentWrite[] {
   return compact(withoutEarlySuccesses(writes), ({ result }) => result)
 }
 
@@ -231,7 +234,7 @@ function hashOfPath(target: string): number {
 }
 
 /** FNV-1a, cut to 30 bits so that V8 needs no allocation for it. Replicas compare these values. */
-function hashOf(text = ''): number {
+export function hashOf(text = ''): number {
   let hash = FNV_OFFSET
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), FNV_PRIME)
   return hash >>> 2

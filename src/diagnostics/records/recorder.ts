@@ -6,21 +6,31 @@ import type { Client } from '../../base/sender.ts'
 import { ownCopy } from '../../base/text.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
 import type { Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
-import { Examples, shorten, withOwnTexts, type Describe, type RecordedWrite } from './examples.ts'
+import {
+  boundedName,
+  Examples,
+  shorten,
+  withOwnTexts,
+  type Describe,
+  type RecordedWrite,
+} from './examples.ts'
 import { InvalidRequests } from './invalid.ts'
 import { LastSeen } from './last-seen.ts'
 import { adapt } from './adapt.ts'
 import { FloorRefusals } from './below-floor.ts'
 import { DeclaredNames } from './names.ts'
 import { MAX_UNLISTED, requestKey, senderKey } from './passed.ts'
-import { recentOf, RecentRecorder } from './recent.ts'
+import { recentOf, RecentRecorder, recentResultOf } from './recent.ts'
+import { RecentNames } from './recent-names.ts'
 import { matchText, type RecordSettings } from './reclassify.ts'
+import { RefusedCounts, refusedOf, type RefusedKind } from './refused.ts'
 import { regroup } from './regroup.ts'
 import {
   addAnswers,
   addEarlier,
   continueStreak,
   countOutcome,
+  countRejection,
   countResult,
   extendStreak,
 } from './route-record.ts'
@@ -30,9 +40,12 @@ import { dropDetails } from './retention.ts'
 import { RouteRecords } from './routes.ts'
 import { TimeRecorder } from './times.ts'
 import {
+  FAILED_HANDSHAKES,
   LISTED_MS,
   OVERLAPPED,
   STALE,
+  type Example,
+  type FailedHandshake,
   type InvalidRequest,
   type LeaseRecord,
   type LostMarks,
@@ -74,6 +87,8 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   readonly #passed = new LastSeen<string>(2 * MAX_UNLISTED, () =>
     this.#refusals.all().flatMap(({ example }) => [requestKey(example), senderKey(example)]),
   )
+  readonly #recentNames = new RecentNames((name) => this.names.isInUse(name))
+  readonly #refused = new RefusedCounts()
   readonly #invalid = new InvalidRequests()
   readonly #readsWithToken = new Set<string>()
   #since: number
@@ -83,6 +98,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   #respondedAt = 0
   #leases: LeaseRecord = { lastValidAt: 0, refusals: undefined, senders: [] }
   #lostMarks: LostMarks | undefined
+  #handshakes: FailedHandshake[] = []
 
   constructor(
     settings: () => RecordSettings,
@@ -98,8 +114,13 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.#applied = settings()
   }
 
-  /** Call it once for each write. `settings` are those that the write began with. */
-  record(write: Write, event: WriteEvent | Unenforced, settings: RecordSettings): void {
+  /** Call it once for each write. `settings` are those that the write began with. `names` are its scopes, on a route with `declare`. */
+  record(
+    write: Write,
+    event: WriteEvent | Unenforced,
+    settings: RecordSettings,
+    names?: readonly string[],
+  ): void {
     const now = this.#now()
     const record = this.#routes.of(event.route, write.rules?.mode === 'pass', now)
     const [result, disposition] = [resultOf(event), dispositionOf(event)]
@@ -112,18 +133,24 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     if (result === 'stale') this.belowFloor.record(event.write, now)
     if (event.kind === 'observed') record.observed++
     if (isCurrent) this.#recent.add(record, write, event, hasToken, settings.catchAll, now)
+    if (isCurrent && names !== undefined) this.#recordNames(names, event, now)
     const word = readingWord(write.method, write.target)
     if (word !== undefined && hasToken) this.#readsWithToken.add(word)
     if (disposition !== 'fenced' && isRefusal(result)) {
-      this.#addRefusal(record, result, disposition, write, settings, now)
-      if (disposition === 'refused' && !STALE.has(result))
+      const { refusedName } = event.write
+      const example = this.#examples.of(write, settings, refusedName)
+      this.#addRefusal(record, result, disposition, example, settings, now)
+      if (disposition === 'refused' && !STALE.has(result)) {
         record.refusals = extendStreak(record.refusals, result, now)
+        this.#refused.add('writes', refusedName, now)
+      }
     }
     if (!('outcome' in event) || event.outcome.kind === 'unsent') return
     const { outcome } = event
     record.lastForwardedAt = now
     record.refusals = undefined
     if (isCurrent) countOutcome(record, outcome, disposition === 'fenced', now)
+    if (isCurrent && disposition === 'observed') countRejection(record, outcome, now)
     if (disposition === 'observed' && result === 'accepted')
       this.#recordPassing(record, write, outcome, settings, now)
     // The time limits of a fenced route do not apply to the writes that it lets pass.
@@ -143,7 +170,14 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     const now = this.#now()
     const record = this.#routes.of(route, false, now)
     this.hasChanged = true
-    this.#addRefusal(record, OVERLAPPED, 'observed', write, settings, now)
+    this.#addRefusal(
+      record,
+      OVERLAPPED,
+      'observed',
+      this.#examples.of(write, settings),
+      settings,
+      now,
+    )
   }
 
   /** Call it after each exchange with the upstream, also for reads. */
@@ -172,18 +206,32 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.hasChanged = true
   }
 
+  /** Counts a refusal that `record` does not see as lost work. `name` was not allowed. */
+  countRefused(kind: RefusedKind, name?: string): void {
+    this.#refused.add(kind, name, this.#now())
+    this.hasChanged = true
+  }
+
+  /** A TLS handshake has failed on the client's certificate. */
+  recordFailedHandshake(code: string): void {
+    this.#handshakes = [...this.#handshakes, { code, at: this.#now() }].slice(-FAILED_HANDSHAKES)
+    this.hasChanged = true
+  }
+
   /** A request for a lease was valid and permitted, whether or not the scope was free. */
   recordValidLeaseRequest(): void {
     this.#leases = { lastValidAt: this.#now(), refusals: undefined, senders: [] }
     this.hasChanged = true
   }
 
-  recordRefusedLeaseRequest(reason: string, { client, remote }: Client): void {
+  /** The client or the settings are at fault. `name` is the scope that it asked for, if no route allows that. */
+  recordRefusedLeaseRequest(reason: string, { client, remote }: Client, name?: string): void {
     const leases = this.#leases
+    leases.name = name && boundedName(name)
     leases.refusals = extendStreak(leases.refusals, reason, this.#now())
     if (leases.senders.length === 0) leases.sendersSince = this.#now()
     leases.senders = firstSenders([...leases.senders, client ?? remote])
-    this.hasChanged = true
+    this.countRefused('leases', name)
   }
 
   get lostMarks(): LostMarks | undefined {
@@ -219,12 +267,16 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       names: this.names.read(now, keepMs),
       belowFloor: this.belowFloor.read(now, keepMs),
       invalid: this.#invalid.read(now - Math.min(keepMs, NIGHTLY_MS)),
+      recentNames: this.#recentNames.read(now, keepMs),
+      refused: this.#refused.read(now, keepMs),
+      handshakes: this.#handshakes,
     }
   }
 
   /** Adds the records of an earlier run. This one may have seen writes already. */
   restore(earlier: Records): void {
     this.follow()
+    this.#refused.restore(refusedOf(earlier))
     adapt(earlier, earlier, this.#applied)
     this.#since = Math.min(this.#since, earlier.since)
     this.#unreachable = continueStreak(
@@ -236,15 +288,18 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.#lostMarks ??= earlier.lostMarks
     for (const word of earlier.readsWithToken ?? []) this.#readsWithToken.add(word)
     if (earlier.names !== undefined) this.names.restore(earlier.names)
+    this.#recentNames.restore(earlier.recentNames ?? [])
+    this.#handshakes = (earlier.handshakes ?? []).concat(this.#handshakes).slice(-FAILED_HANDSHAKES)
     this.belowFloor.restore(earlier.belowFloor ?? [])
     if (earlier.invalid !== undefined) this.#invalid.restore(earlier.invalid)
     if (this.#leases.lastValidAt === 0) {
-      const { refusals, senders, sendersSince } = this.#leases
+      const { refusals, senders, sendersSince, name } = this.#leases
       this.#leases = {
         lastValidAt: earlier.leases.lastValidAt,
         refusals: continueStreak(earlier.leases.refusals, refusals, false),
         senders: firstSenders([...earlier.leases.senders, ...senders]),
         sendersSince: earlier.leases.sendersSince ?? earlier.leases.refusals?.since ?? sendersSince,
+        name: refusals === undefined ? earlier.leases.name : name,
       }
     }
     // The earlier groups come first, because a full table keeps its oldest groups.
@@ -271,6 +326,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
         unreachable: this.#unreachable,
         respondedAt: this.#respondedAt,
         leases: this.#leases,
+        recentNames: this.#recentNames.all(),
       }
       adapt(state, this.#applied, settings)
       this.#unreachable = state.unreachable
@@ -286,7 +342,8 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       this.#recent.compact(recentOf(record))
       if (record.mode === undefined && now - record.until > NIGHTLY_MS) this.#routes.retire(record)
     }
-    if ((this.#leases.sendersSince ?? now) < keptSince) this.#leases.senders = []
+    if ((this.#leases.sendersSince ?? now) < keptSince)
+      this.#leases = { ...this.#leases, senders: [], name: undefined }
     if ((this.#lostMarks?.at ?? now) < keptSince) this.#lostMarks = undefined
   }
 
@@ -295,12 +352,18 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     return upstream === this.#applied.upstream
   }
 
+  #recordNames(names: readonly string[], event: WriteEvent | Unenforced, now: number): void {
+    const result = recentResultOf(event, true)
+    if (result === undefined) return
+    for (const name of names) this.#recentNames.add(name, event.route, result, now)
+  }
+
   /** `now` must be that of the recent write, because `forgetGroup` finds it by its time. */
   #addRefusal(
     { route, isPass }: RouteKey,
     reason: string,
     disposition: RefusalGroup['handling'],
-    write: Write,
+    example: Example,
     settings: RecordSettings,
     now: number,
   ): void {
@@ -310,15 +373,15 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       reason,
       handling: disposition,
       rest: undefined,
-      example: this.#examples.of(write, settings),
+      example,
       placement: '',
       count: 1,
       since: now,
       until: now,
     }
     this.#refusals.add(group, () => {
-      const example = withOwnTexts(group.example)
-      return { ...group, example, placement: matchText(settings, example) }
+      const kept = withOwnTexts(example)
+      return { ...group, example: kept, placement: matchText(settings, kept) }
     })
   }
 

@@ -147,8 +147,8 @@ function addToPaths(
 }
 
 function pathKey({ example }: RefusalGroup): string {
-  const { method, path, isUpgrade, hasToken, proxy, userAgent = '' } = example
-  return `${method} ${isUpgrade} ${hasToken} ${proxy} ${shapeOf(path)} ${userAgent}`
+  const { method, path, isUpgrade, hasToken, proxy, userAgent = '', name = '' } = example
+  return `${method} ${isUpgrade} ${hasToken} ${proxy} ${shapeOf(path)} ${userAgent}\n${name}`
 }
 
 function addToOthers(

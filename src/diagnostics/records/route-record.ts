@@ -38,6 +38,7 @@ export function createRouteRecord(
     answers: undefined,
     refusals: undefined,
     failures: undefined,
+    rejections: undefined,
     slowest: [],
     overdue: [],
     timeout: undefined,
@@ -74,6 +75,7 @@ export function countOutcome(
     record.failures = undefined
     if (outcome.status >= 400) return
     record.lastSuccessAt = now
+    record.rejections = undefined
     if (!isFenced) return
     record.fenced++
     record.lastFencedAt = now
@@ -83,6 +85,12 @@ export function countOutcome(
   const reason = outcome.kind === 'responded' ? String(outcome.status) : outcome.why
   record.lastFailureAt = now
   record.failures = extendStreak(record.failures, reason, now)
+}
+
+/** An API that rejects the proxy itself, as for its `Host`, also does so while the route observes. */
+export function countRejection(record: RouteRecord, outcome: Outcome, now: number): void {
+  if (outcome.kind === 'responded' && outcome.status >= 400 && outcome.status < 500)
+    record.rejections = extendStreak(record.rejections, String(outcome.status), now)
 }
 
 export function addAnswers(known: Answers | undefined, more: Answers): Answers {
@@ -118,6 +126,11 @@ export function addSlowWrite(slowest: readonly SlowWrite[], write: SlowWrite): S
 export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
   record.refusals = continueStreak(earlier.refusals, record.refusals, record.lastForwardedAt > 0)
   record.failures = continueStreak(earlier.failures, record.failures, record.lastSuccessAt > 0)
+  record.rejections = continueStreak(
+    earlier.rejections,
+    record.rejections,
+    record.lastSuccessAt > 0,
+  )
   addTotals(record, earlier)
   record.lastFencedAt = Math.max(record.lastFencedAt, earlier.lastFencedAt)
   const [before, after] = [recentOf(earlier), recentOf(record)]

@@ -45,6 +45,8 @@ export const example = z.object({
   proxy: text.optional(),
   /** The path of its `Destination`. Only kept with a time, because that route's `settle` counts too. */
   destination: text.optional(),
+  /** The name that it declared, if it was refused because its route does not allow that. */
+  name: text.optional(),
 })
 
 export const slowWrite = z.object({
@@ -64,7 +66,7 @@ export const unfinishedWrite = z.object({ example, at: time, status: z.int() })
 /** See `Disposition`. */
 const handling = z.enum(['refused', 'observed', 'passed'])
 
-/** Writes that were refused, or would be, with the same reason, method, path shape, sender and `User-Agent`. */
+/** Writes that were refused, or would be, with the same reason, method, path shape, sender, `User-Agent` and name. */
 export const refusalGroup = routeKey.extend(period.shape).extend({
   /** A result, or `OVERLAPPED`. */
   reason: text,
@@ -143,6 +145,8 @@ export const routeRecord = routeKey.extend({
   refusals: maybe(streak),
   /** Writes that got a 5xx or no response, since the last lower status. Only 0.3.0 judges by it. */
   failures: maybe(streak),
+  /** Observed writes that got a 4xx, since the last status below 400. Absent up to 0.4.0. */
+  rejections: streak.optional(),
   /** The slowest write of each hour, and the newest; oldest first. A write is left out if a later one was slower. */
   slowest: z.array(slowWrite),
   /** The same among those that outlasted their `settle`. Another method or a MOVE may be allowed more time. */
@@ -165,6 +169,8 @@ export const leaseRecord = z.object({
   senders: z.array(text),
   /** When the first of these was recorded. Absent in the records of 0.3.0. */
   sendersSince: time.optional(),
+  /** The name that the last of them asked for, if no route allows it. */
+  name: text.optional(),
 })
 
 export const invalidGroup = z.object({
@@ -224,6 +230,31 @@ export const nameRecord = z.object({
   conflicts: z.array(conflict),
 })
 
+/** The recent writes under one declared name on one route. Each list is in the order of time. */
+export const nameWrites = z.object({
+  name: text,
+  route: text,
+  /** The last write, whatever its result was. */
+  until: time,
+  /** The last `RECENT_WRITES` that have worked. */
+  workedAt: z.array(time),
+  /** As many that have not, and earlier ones merged. Stale writes are not among them. */
+  failed: z.array(recentWrite),
+})
+
+/** The refusals within a few minutes, and the time of the last. */
+export const refusedPeriod = z.object({ until: time, writes: count, leases: count })
+
+/** What was refused for anything but a stale token or a held lease, in the last 26 hours. */
+export const refusedRecord = z.object({
+  periods: z.array(refusedPeriod),
+  /** The first few names that were not allowed, each with its last refusal. */
+  names: z.array(z.tuple([text, time])),
+})
+
+/** A TLS handshake that has failed on the client's certificate, with OpenSSL's code. */
+export const failedHandshake = z.object({ code: text, at: time })
+
 /** The records of 0.3.0 lack all optional fields. */
 export const records = z.object({
   /** When recording began. */
@@ -255,4 +286,10 @@ export const records = z.object({
   invalid: invalidRecord.optional(),
   /** Absent if the issue floor has refused nothing. */
   belowFloor: z.array(floorRefusal).optional(),
+  /** Absent up to 0.4.0. */
+  recentNames: z.array(nameWrites).optional(),
+  /** Absent up to 0.4.0, so read it with `refusedOf`. */
+  refused: refusedRecord.optional(),
+  /** The last `FAILED_HANDSHAKES`. Absent up to 0.4.0. */
+  handshakes: z.array(failedHandshake).optional(),
 })

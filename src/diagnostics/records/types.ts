@@ -27,6 +27,10 @@ export type NameRecord = z.infer<typeof schema.nameRecord>
 export type NameUse = z.infer<typeof schema.nameUse>
 export type Change = z.infer<typeof schema.change>
 export type Conflict = z.infer<typeof schema.conflict>
+export type NameWrites = z.infer<typeof schema.nameWrites>
+export type RefusedRecord = z.infer<typeof schema.refusedRecord>
+export type RefusedPeriod = z.infer<typeof schema.refusedPeriod>
+export type FailedHandshake = z.infer<typeof schema.failedHandshake>
 export type InvalidRequest = Omit<InvalidGroup, 'count' | 'until'>
 
 /**
@@ -64,6 +68,12 @@ export const NO_ROUTE = 'none'
 
 /** The label of removed routes, and of those that have found no room. */
 export const OTHER_ROUTES = 'others'
+
+/** So many handshakes must fail on their certificates to be a warning. */
+export const FAILED_HANDSHAKES = 10
+
+/** OpenSSL's code for a client that has sent no certificate. */
+export const NO_CERTIFICATE = 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE'
 
 const MINUTE_MS = 60_000
 export const HOUR_MS = 60 * MINUTE_MS

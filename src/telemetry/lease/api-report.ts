@@ -3,6 +3,7 @@ import type { FastifyRequest } from 'fastify'
 import type { Log } from '../../base/log.ts'
 import type { Clients } from '../../http/client.ts'
 import type { LeasableScopes } from '../../core/routing/leasable.ts'
+import { MAX_SCOPE_BYTES } from '../../core/routing/scope.ts'
 import { logFailure } from '../failure.ts'
 import type { History } from '../../diagnostics/history/history.ts'
 import type { Metrics } from '../metrics.ts'
@@ -22,7 +23,7 @@ interface Dependencies {
   readonly history: History
   readonly recorder: Pick<
     Recorder,
-    'recordValidLeaseRequest' | 'recordRefusedLeaseRequest' | 'recordInvalid'
+    'recordValidLeaseRequest' | 'recordRefusedLeaseRequest' | 'recordInvalid' | 'countRefused'
   >
 }
 
@@ -92,6 +93,16 @@ function reportRefusal(
   } else refusals.warn(line, 'a request to the lease service was refused', client)
 }
 
+/** The scope in the body of an invalid request, if no route allows it. */
+function refusedName(body: unknown, scopes: LeasableScopes): string | undefined {
+  const scope =
+    typeof body === 'object' && body !== null && 'scope' in body ? body.scope : undefined
+  if (typeof scope !== 'string' || scope === '') return undefined
+  const isAllowed =
+    scope.length <= MAX_SCOPE_BYTES && scope.isWellFormed() && scopes.find(scope) !== undefined
+  return isAllowed ? undefined : scope
+}
+
 const REFUSED = {
   forbidden: 'The client may not have the lease that it asked for.',
   invalid: 'The request for a lease named a scope that no route allows, or had another error.',
@@ -99,19 +110,27 @@ const REFUSED = {
 
 /** A 409 and a 5xx are no mistakes of the client or of the settings. */
 function recordAcquire(
-  { recorder, clients }: Dependencies,
-  { raw, headers }: FastifyRequest,
+  { recorder, clients, scopes }: Dependencies,
+  { raw, headers, body }: FastifyRequest,
   status: number,
 ): void {
   // A relayed request is recorded by the replica that knows the client.
-  if (headers[RELAYED] !== undefined || status >= 500) return
+  if (headers[RELAYED] !== undefined) return
+  if (status >= 500) {
+    recorder.countRefused('leases')
+    return
+  }
   if (status < 400 || status === 409) {
     recorder.recordValidLeaseRequest()
     return
   }
   const from = clients.of(raw)
   const cause = status === 403 ? 'forbidden' : 'invalid'
-  recorder.recordRefusedLeaseRequest(cause, from)
+  recorder.recordRefusedLeaseRequest(
+    cause,
+    from,
+    status === 400 ? refusedName(body, scopes) : undefined,
+  )
   // Any valid request ends that streak, so a job that runs seldom would not be listed.
   const request = { reason: REFUSED[cause], method: raw.method, sender: from.client ?? from.remote }
   recorder.recordInvalid(request, undefined)

@@ -3,9 +3,10 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { isTls, transportOf } from '../../http/net/drop.ts'
 import { readBrokenHead, type Unparsed } from '../../http/parse-error.ts'
+import { NO_CERTIFICATE } from '../../diagnostics/records/types.ts'
 import type { ListenerEvents } from '../../core/proxy/events.ts'
 import type { ReportDependencies } from './dependencies.ts'
-import { recordInvalid } from './records.ts'
+import { countIfWrite, recordInvalid } from './records.ts'
 
 type Telemetry = Pick<
   ReportDependencies,
@@ -20,6 +21,7 @@ export function reportListener(telemetry: Telemetry): ListenerEvents {
       const { method = refusal.method, headers } = readBrokenHead(error)
       const { remote, client = remote } = peerOf(telemetry, socket)
       telemetry.recorder.recordInvalid({ reason: refusal.detail, method, sender: client }, headers)
+      countIfWrite(telemetry.recorder, method)
     },
     bodyUnparsed: (socket, refusal) => logRefusal(telemetry, socket, refusal),
     requestBroken: (req, { detail }) => recordInvalid(telemetry, req, detail),
@@ -71,8 +73,7 @@ const HANDSHAKE_ERRORS: Readonly<Record<string, string>> = {
   ERR_SSL_HTTP_REQUEST: 'a client sent plain HTTP: give it a URL that begins with https://',
   ERR_SSL_NO_APPLICATION_PROTOCOL:
     'a client offered only HTTP/2 (as gRPC does) or another protocol in ALPN: this port speaks only HTTP/1',
-  ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-    'a client presented no certificate: give it one that tls.clientCa has signed',
+  [NO_CERTIFICATE]: 'a client presented no certificate: give it one that tls.clientCa has signed',
   ERR_SSL_TLSV1_ALERT_UNKNOWN_CA:
     'a client does not trust tls.cert: give it the certificate of the issuing CA',
 }
@@ -100,4 +101,5 @@ function reportHandshake(
       : "a client's certificate was refused: it must be valid, and signed by tls.clientCa"
   refusals.warn({ event: 'handshake_failed', result, remote }, reason)
   recorder.recordInvalid({ reason, sender: remote ?? 'unknown' }, undefined)
+  if (certificateError !== null || result === NO_CERTIFICATE) recorder.recordFailedHandshake(result)
 }

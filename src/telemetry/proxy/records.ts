@@ -1,5 +1,6 @@
 /** Passes each write and each invalid request to the records, once. */
 import type { IncomingMessage } from 'node:http'
+import { READS } from '../../config/config.ts'
 import { RequestHeaders } from '../../http/headers.ts'
 import { pathNamesResource } from '../../diagnostics/routes/resource-path.ts'
 import type { Recorder } from '../../diagnostics/records/recorder.ts'
@@ -16,9 +17,13 @@ export function recordWrite(
   event: WriteEvent,
 ): void {
   if (isUnenforced(event) && isEndless(request)) return
-  recorder.record(request, event, settings.recording)
-  if ('decision' in event && 'route' in plan && plan.route.declared.items.length > 0)
-    recordNames(recorder, request, plan, event)
+  if (!('route' in plan) || plan.route.declared.items.length === 0) {
+    recorder.record(request, event, settings.recording)
+    return
+  }
+  const scopes = plan.claims.map(({ scope }) => scope)
+  if ('decision' in event) recordNames(recorder, request, plan, event, scopes)
+  recorder.record(request, event, settings.recording, scopes)
 }
 
 /** If enforcing would refuse a write that can stay open for days, that is recorded now, and not at its end. */
@@ -36,10 +41,17 @@ export function recordInvalid(
   { recorder, clients }: Pick<ReportDependencies, 'recorder' | 'clients'>,
   req: IncomingMessage,
   reason: string,
+  isForLeases = false,
 ): void {
   const { remote, client = remote } = clients.of(req)
   const request = { reason, method: req.method, sender: client }
   recorder.recordInvalid(request, new RequestHeaders(req.rawHeaders))
+  if (!isForLeases) countIfWrite(recorder, req.method)
+}
+
+/** An invalid request is lost work, unless its method shows that it only reads. */
+export function countIfWrite(recorder: Recorder<Request>, method: string | undefined): void {
+  if (method === undefined || !READS.has(method)) recorder.countRefused('writes')
 }
 
 /** A WebSocket or a subscription. */
@@ -59,12 +71,12 @@ const CHANGING: ReadonlySet<string> = new Set(['POST', 'PUT', 'PATCH', 'DELETE']
 function recordNames(
   { names }: Recorder<Request>,
   { method }: Request,
-  { claims, route, path }: Compare,
+  { route, path }: Compare,
   { decision, outcome }: Forwarded,
+  scopes: readonly string[],
 ): void {
   if (decision !== 'accepted' || outcome.kind === 'unsent') return
   const now = Date.now()
-  const scopes = claims.map(({ scope }) => scope)
   for (const scope of scopes) names.count(scope, 1, now)
   const hasSucceeded = outcome.kind === 'responded' && outcome.status >= 200 && outcome.status < 300
   if (hasSucceeded && CHANGING.has(method) && pathNamesResource(route))

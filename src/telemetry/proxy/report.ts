@@ -214,6 +214,7 @@ export class Report implements ProxyEvents {
       () => clients.of(req),
     )
     // A stop says nothing about the next run.
-    if (problem !== 'stopping') recordInvalid(this.#deps, req, details.detail ?? titleOf(problem))
+    if (problem !== 'stopping')
+      recordInvalid(this.#deps, req, details.detail ?? titleOf(problem), problem === 'leases-off')
   }
 }

@@ -101,7 +101,7 @@ export function replicas(file?: object, otherFile = file): [Recorded, Recorded] 
 /** The records as 0.3.0 has them. */
 export function asReleased(it: Recorded): Records {
   const added =
-    /^(digest|clientsDigest|leasesDigest|recent|owners|withToken|respondedAt|dropped|passed)$/
+    /^(digest|clientsDigest|leasesDigest|recent|owners|withToken|respondedAt|dropped|passed|recentNames|refused|handshakes|rejections)$/
   const text = JSON.stringify(it.recorder.read(), (key, value: unknown) =>
     added.test(key) ? undefined : value,
   )

@@ -84,3 +84,31 @@ test('a million distinct names, paths and conflicts leave memory flat and counts
   )
   assert.ok(formatRecords(records).length < 100_000)
 })
+
+test('a million names that work, fail or are not allowed leave a fixed number of entries', () => {
+  const it = new Recorded({ routes: [{ path: '/**', declare: ['job-{n}'] }] })
+  const failure = { kind: 'responded', status: 500 } as const
+  const entriesAfter = (from: number, to: number) => {
+    for (let i = from; i < to; i++) {
+      const name = `job-${i}`
+      if (i % 4 === 0) {
+        it.record('PUT /x', 'unscoped', 'refused', { write: { refusedName: `other-${i}` } })
+        continue
+      }
+      it.recorder.names.count(name, 1, it.now)
+      it.record('PUT /x', 'accepted', 'fenced', {
+        names: [name],
+        ...(i % 4 === 1 && { outcome: failure }),
+      })
+    }
+    const { recentNames, refused, routes } = it.recorder.read()
+    return [recentNames?.length, refused?.names.length, routes[0]?.rows.length]
+  }
+  assert.deepEqual(entriesAfter(0, WARM_UP), entriesAfter(WARM_UP, WRITES))
+  const records = it.recorder.read()
+  assert.equal(
+    sumBy(records.refused?.periods ?? [], ({ writes }) => writes),
+    WRITES / 4,
+  )
+  assert.ok(formatRecords(records).length < 100_000)
+})

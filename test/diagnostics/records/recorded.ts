@@ -39,6 +39,8 @@ export interface Details {
   readonly mark?: number
   /** What else the fence says about it. */
   readonly write?: Partial<WriteInfo>
+  /** Its scopes, on a route with `declare`. */
+  readonly names?: readonly string[]
   readonly cause?: Refused['cause']
   readonly upstreamMs?: number
   /** Default: a token, unless the result is `missing`. */
@@ -116,7 +118,7 @@ export class Recorded {
     const { outcome = OK, token = 41, mark = 42, cause, upstreamMs } = details
     const request = this.request(line, { ...details, headers })
     const { route, path } = request
-    const scope = path.split('/').slice(0, 3).join('/')
+    const scope = details.names?.[0] ?? path.split('/').slice(0, 3).join('/')
     const info = { route, scope, token: parseToken(`${token}`) ?? assert.fail(), ...details.write }
     const decision =
       result === 'unknown' || result === 'unreachable' ? 'accepted' : (result as Refusal)
@@ -125,7 +127,7 @@ export class Recorded {
         ? refused(route, info, result as Refusal, { highest: parseToken(`${mark}`) }, cause)
         : forwarded(handling, route, info, decision, outcome, upstreamMs)
     this.now++
-    this.recorder.record(request, event, settings.recording)
+    this.recorder.record(request, event, settings.recording, details.names)
     if (handling !== 'refused') this.recorder.recordExchange(outcome, settings.recording)
   }
 

@@ -285,3 +285,17 @@ test('the recent writes are compacted before they are sent or stored', () => {
   const { recent } = after('100 x missing').recorder.read().routes[0] ?? assert.fail()
   assert.equal(recent?.counted.length, RECENT_WRITES + 1)
 })
+
+test('the 4xx responses to observed writes are counted until one succeeds, or the upstream changes', () => {
+  const it = new Recorded({ observe: true })
+  const rejectionsAfter = (...statuses: number[]) => {
+    for (const status of statuses)
+      it.record('PUT /jobs/1', 'missing', 'observed', { outcome: { kind: 'responded', status } })
+    const { count, reason } = it.recorder.read().routes[0]?.rejections ?? {}
+    return [count, reason]
+  }
+  assert.deepEqual(rejectionsAfter(400, 500, 403), [2, '403'])
+  assert.deepEqual(rejectionsAfter(399, 499), [1, '499'])
+  it.reload({ observe: true, upstream: { url: 'http://127.0.0.1:1', host: 'api' } })
+  assert.deepEqual(rejectionsAfter(), [undefined, undefined])
+})

@@ -24,11 +24,15 @@ const asJson = (records: Records | undefined): unknown => JSON.parse(JSON.string
 const nextRun = (it: Recorded, file?: object) => Object.assign(new Recorded(file), { now: it.now })
 
 function refuseLease(it: Recorded, remote: string): void {
-  it.recorder.recordRefusedLeaseRequest('invalid', {
-    remote,
-    client: undefined,
-    traceId: undefined,
-  })
+  it.recorder.recordRefusedLeaseRequest(
+    'invalid',
+    {
+      remote,
+      client: undefined,
+      traceId: undefined,
+    },
+    'other',
+  )
 }
 
 /** Gives every field of the records a value. */
@@ -36,13 +40,16 @@ function recordEverything(it: Recorded, upstreamMs: number): Recorded {
   const { recorder } = play(it, '2h')
   const headers = new RequestHeaders(['User-Agent', 'job', 'Destination', '/jobs/2'])
   play(it, '200, 202, timeout', { upstreamMs, headers, proxy: '10.0.0.9' })
-  play(it, '200, malformed, unreachable')
+  play(it, '200, malformed, unreachable', { names: ['a'] })
+  play(it, 'unscoped', { write: { refusedName: 'c' } })
   play(it, 'stale', { token: 1, write: { isBelowFloor: true } })
   play(it, 'missing /wp-login.php', { sender: 'scanner' })
   it.record('POST /search', 'read', 'passed', { outcome: { kind: 'unknown', why: 'reset' } })
   it.record('PUT /files/a', 'accepted', 'observed')
   for (let i = 0; i < MAX_PATHS_PER_SENDER + 2; i++)
     it.record(`PUT /files/x${i}`, 'missing', 'observed')
+  it.record('PUT /files/a', 'missing', 'observed', { outcome: { kind: 'responded', status: 403 } })
+  recorder.recordFailedHandshake('CERT_HAS_EXPIRED')
   play(it, 'unreachable')
   recorder.recordValidLeaseRequest()
   refuseLease(it, 'worker')

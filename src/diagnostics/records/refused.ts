@@ -1,0 +1,82 @@
+/**
+ * Counts the lost work of the last 26 hours: writes and lease requests that were refused for anything but a stale token
+ * or a held lease. The groups of refusals cannot tell, because their counts go back to their first write.
+ */
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { boundedName } from './examples.ts'
+import { STALE, type Records, type RefusedPeriod, type RefusedRecord } from './types.ts'
+
+/** A refusal may be counted for this much longer than 26 hours. */
+const PERIOD_MS = 5 * 60_000
+
+export const MAX_REFUSED_NAMES = 5
+
+export type RefusedKind = 'writes' | 'leases'
+
+export class RefusedCounts {
+  readonly #periods = new Map<number, RefusedPeriod>()
+  /** When each was last refused. No name is displaced by a later one. */
+  readonly #names = new Map<string, number>()
+
+  /** `name` was not allowed. */
+  add(kind: RefusedKind, name: string | undefined, at: number): void {
+    this.#periodOf(at)[kind]++
+    if (name !== undefined) this.#addName(boundedName(name), at)
+  }
+
+  /** Also drops what is older than 26 hours, and the names that are older than `keepMs`. */
+  read(now: number, keepMs: number): RefusedRecord {
+    this.#expire(now, keepMs)
+    const periods = [...this.#periods.values()].map((period) => ({ ...period }))
+    return { periods: periods.sort((a, b) => a.until - b.until), names: [...this.#names] }
+  }
+
+  /** Adds the record of an earlier run. */
+  restore({ periods, names }: RefusedRecord): void {
+    for (const { until, writes, leases } of periods) {
+      const period = this.#periodOf(until)
+      period.writes += writes
+      period.leases += leases
+    }
+    for (const [name, at] of names) this.#addName(name, at)
+  }
+
+  #periodOf(at: number): RefusedPeriod {
+    const key = Math.floor(at / PERIOD_MS)
+    let period = this.#periods.get(key)
+    if (period === undefined) {
+      this.#expire(at, NIGHTLY_MS)
+      this.#periods.set(key, (period = { until: at, writes: 0, leases: 0 }))
+    }
+    period.until = Math.max(period.until, at)
+    return period
+  }
+
+  #addName(name: string, at: number): void {
+    const known = this.#names.get(name)
+    if (known !== undefined || this.#names.size < MAX_REFUSED_NAMES)
+      this.#names.set(name, Math.max(known ?? 0, at))
+  }
+
+  #expire(now: number, keepMs: number): void {
+    for (const [key, { until }] of this.#periods)
+      if (now - until >= NIGHTLY_MS) this.#periods.delete(key)
+    for (const [name, at] of this.#names)
+      if (now - at >= Math.min(keepMs, NIGHTLY_MS)) this.#names.delete(name)
+  }
+}
+
+/** Releases up to 0.4.0 know only when the first and the last of a group came. The others count as early as the first. */
+export function refusedOf({ refused, routes, leases }: Records): RefusedRecord {
+  if (refused !== undefined) return refused
+  const groups = routes
+    .flatMap(({ rows, dropped = [] }) => [...rows, ...dropped])
+    .filter(({ handling, reason }) => handling === 'refused' && !STALE.has(reason))
+    .map((group) => ({ ...group, kind: 'writes' }))
+  const streaks = leases.refusals === undefined ? [] : [{ ...leases.refusals, kind: 'leases' }]
+  const periods = [...groups, ...streaks].flatMap(({ kind, count, since, until }) => [
+    { until: since, writes: 0, leases: 0, [kind]: Math.max(0, count - 1) },
+    { until, writes: 0, leases: 0, [kind]: 1 },
+  ])
+  return { periods, names: [] }
+}
