@@ -15,7 +15,8 @@ import type { Log } from '../base/log.ts'
 import { StoreError } from '../core/store/store.ts'
 import type { AdminDependencies } from './dependencies.ts'
 import { createBackup } from './backup.ts'
-import { describeUnowned } from '../diagnostics/diagnosis/verdict.ts'
+import { describeLaunch } from './queries/launch.ts'
+import { describeUnowned } from '../diagnostics/diagnosis/refusals.ts'
 import type { OverrideRequest } from './overrides.ts'
 import type { AdminListeners } from './listeners.ts'
 import { isLocalRequest } from './loopback.ts'
@@ -118,7 +119,15 @@ export async function createRoutes(
     const trouble = joinTroubles([...troubles, ...found.troubles])
     const known = { history: found.entries, ...(trouble !== undefined && { trouble }) }
     if (view !== undefined) return { ...view, ...known }
-    return noSuchScope(named, await meantBy(named), describeUnowned(known, Date.now()))
+    const lowest = await marks.lowestGeneration()
+    const needs =
+      lowest === undefined
+        ? []
+        : [`Since store resume, tokens need generation ${lowest} or higher.`]
+    const [config, { invocation }] = [dependencies.config(), dependencies]
+    const launch = invocation && describeLaunch(invocation, config)
+    const refused = describeUnowned(known, { leases: config.leases !== undefined, launch })
+    return noSuchScope(named, await meantBy(named), [...needs, ...refused])
   }
 
   // For this machine.

@@ -39,7 +39,7 @@ for (const mode of ['enforce', 'observe'] as const) {
     assert.match((await runCommand(proxy, 'history')).output, /unissued_write +1 +1 +127\.0\.0\.1/)
     assert.deepEqual(await holdersOf(proxy, 'event=unissued_write'), [undefined])
     const { output } = await runCommand(proxy, `show ${scope}`)
-    assert.match(output, /Make 127\.0\.0\.1 take a lease on this scope/)
+    assert.match(output, /Make 127\.0\.0\.1 lease the scope/)
   })
 }
 
@@ -85,7 +85,7 @@ test('an aborted upload is listed once, and found under both of its events', asy
   assert.equal((await write(proxy.port, 2)).status, 200)
   const printed = async (line: string) => (await runCommand(proxy, line)).output
   const events = /superseded|outcome_unknown/g
-  assert.equal((await printed(`show ${scope}`)).match(/a takeover aborts/g)?.length, 1)
+  assert.deepEqual((await printed(`show ${scope}`)).match(events), ['outcome_unknown'])
   assert.deepEqual((await printed('history')).match(events), ['outcome_unknown'])
   assert.equal((await printed('history --json')).match(events)?.length, 2)
   assert.match(await printed('history --event superseded'), /superseded/)

@@ -61,17 +61,15 @@ test('scopes --waiting says who waits for whom, and leads to the diagnosis of th
   const lines = output.trimEnd().split('\n').slice(1)
   assert.match(
     lines[0] ?? '',
-    /^\/jobs\/204 +worker-y +4\d min +worker-x +its lease ends in 21 h 5\d min$/,
-  )
-  assert.match(
-    lines[1] ?? '',
     /^\/jobs\/17 +worker-c +\d min \d+ s +worker-b +PUT \/jobs\/17\/result, no response yet$/,
   )
   assert.match(
-    lines[2] ?? '',
+    lines[1] ?? '',
     /^\/jobs\/202 +worker-q +\d+ s +worker-p +may still take effect, for \d s$/,
   )
-  assert.ok(notes.includes(`fencing-proxy show --data ${data} /jobs/204`))
+  assert.equal(lines.length, 2, 'worker-y was refused, and does not wait')
+  assert.ok(notes.includes(`what to do: fencing-proxy show --data ${data} /jobs/17`))
+  assert.ok(notes.includes(`others out of a scope: fencing-proxy show --data ${data} /jobs/204`))
 })
 
 test('scopes prints 10,000 scopes page by page, and as one JSON document', async (t) => {

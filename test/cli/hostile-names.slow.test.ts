@@ -10,6 +10,7 @@ import { sanitizedJson } from '../../src/cli/output/sanitize.ts'
 import { scopeTable, stuckTable } from '../../src/cli/output/scopes.ts'
 import { showDiagnosis } from '../../src/cli/output/show.ts'
 import { situationOf } from '../../src/diagnostics/diagnosis/situation.ts'
+import { historyLinesOf } from '../../src/diagnostics/diagnosis/history-lines.ts'
 import { diagnosisOf } from '../../src/diagnostics/diagnosis/diagnosis.ts'
 import { BLOCKED, LATE, NOW, SETTINGS } from '../diagnostics/diagnosis/fixtures.ts'
 
@@ -57,7 +58,7 @@ function printed(view: ScopeView, screen: Screen): string[] {
   return [
     scopeTable(screen)([view, view], NOW),
     stuckTable([situation], screen),
-    historyTable(screen, true)(view.history, NOW),
+    historyTable(screen, true)(historyLinesOf(view.history), NOW),
     showDiagnosis(
       view,
       diagnosis,

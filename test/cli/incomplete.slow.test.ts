@@ -65,12 +65,9 @@ test('one stale write does not hide thirty without a token', async (t) => {
   for (let i = 0; i < 30; i++) await request(proxy.port, WITHOUT_TOKEN)
   for (const token of ['x', 1]) await write(proxy.port, token)
   const { output } = await runCommand(proxy, 'show /jobs/17')
-  const verdict = output.split('\n')[2] ?? ''
-  assert.match(verdict, /late write was refused/)
-  assert.match(verdict, /127\.0\.0\.1 wrote 30 times without a token/)
-  assert.match(verdict, /with a malformed token/)
-  assert.match(output, /- Make 127\.0\.0\.1 send its token\./)
-  assert.match(output, /- Make 127\.0\.0\.1 send its token unchanged\./)
+  assert.match(output, /stale_write [^]*write_refused .* malformed\n.*write_refused ×30 .* missing/)
+  assert.match(output, /- Make 127\.0\.0\.1 send a token/)
+  assert.match(output, /- Make 127\.0\.0\.1 send the token of its lock unchanged/)
   assert.doesNotMatch(output, /Nothing\./)
 })
 
@@ -79,7 +76,10 @@ test('show names who is refused in a scope without a mark, but not to other host
   for (let i = 0; i < 3; i++) await request(proxy.port, WITHOUT_TOKEN)
   for (const name of ['/jobs/17', 'jobs/17']) {
     const { failure = '' } = await runCommand(proxy, `show ${name}`)
-    assert.match(failure, /^No such scope\..* 127\.0\.0\.1 wrote 3 times without a token/)
+    assert.match(
+      failure,
+      /^No such scope\..* 3 writes of 127\.0\.0\.1 were refused: no token\. Make /,
+    )
   }
   const headers = { 'X-Forwarded-For': '192.0.2.1' }
   const remote = await request(proxy.adminPort, { path: '/scopes/jobs/17', headers })
@@ -98,7 +98,7 @@ test('the advice for a scope is not about a state that has ended', async (t) => 
   await until(async () => (await write(proxy.port, 2)).status === 200)
   const { output } = await runCommand(proxy, 'show /jobs/17')
   assert.doesNotMatch(output, /mode: enforce|Start the API|only observes/)
-  assert.match(output, /late write was forwarded, but would be refused/)
+  assert.match(output, /stale_write .* would be refused/)
 })
 
 test('show lists all that an observed route has let through', async (t) => {
@@ -113,9 +113,7 @@ test('show lists all that an observed route has let through', async (t) => {
   await request(proxy.port, WITHOUT_TOKEN)
   await write(proxy.port, 1)
   const { output } = await runCommand(proxy, 'show /jobs/17')
-  assert.match(
-    output,
-    /late write was forwarded.*was still open.*without a token.*would be refused/,
-  )
+  for (const result of [/observed, would be refused/, /overlapped/, /missing, would be refused/])
+    assert.match(output, result)
   assert.doesNotMatch(output, /(was|were|is) refused|Nothing\./)
 })

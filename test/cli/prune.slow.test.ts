@@ -93,7 +93,7 @@ test('reset frees a scope that a wrong token has locked', async (t) => {
   const proxy = await start({})
   assert.equal(await resultsOf(proxy, '42', '43'), 'stale accepted')
   await assertCommand(proxy, 'history /jobs/17', 0, /reset_by_hand\s+43\s+1700000000/)
-  await assertCommand(proxy, 'show /jobs/17', 0, /lowers the mark from 1700000000 to 43/)
+  await assertCommand(proxy, 'show /jobs/17', 0, /reset_by_hand +43 +1700000000/)
 })
 
 test('--below needs a token, a running proxy and leases off, and is never ignored', async (t) => {

@@ -19,17 +19,17 @@ const runbook = readFileSync('docs/runbook.md', 'utf8')
 /** What the page says of each scope that has or had a problem. */
 const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: RegExp])[] = [
   ['/jobs/17', /^worker-c owns it, but has to wait: a write of worker-b,/, /restart the API/],
-  ['/jobs/204', /^worker-x .*worker-y asks for it\.$/, /fencing-proxy release \/jobs\/204/],
+  [
+    '/jobs/204',
+    /^worker-x .*worker-y asks for it\.$/,
+    /fencing-proxy release .*--data \S+ \/jobs\/204/,
+  ],
   [
     '/jobs/202',
     /^The API aborted a write of worker-p.*worker-q owns the scope now/,
     /^Wait \d+ min.* Then worker-q writes\./,
   ],
-  [
-    '/jobs/88',
-    /^worker-m owns it, and has written recently\. worker-k .* four late writes were refused\.$/,
-    /^Nothing\./,
-  ],
+  ['/jobs/88', /^worker-m holds it for another .*, and was heard from /, /^Nothing\./],
 ]
 
 /** Every command of the page, with what the page expects of its output. */

@@ -1,4 +1,5 @@
 import { resultWithin, type Clock } from '../../base/clock.ts'
+import { splitToken } from '../../base/token.ts'
 import { StoreError, type Store, type MarkRow } from '../../core/store/store.ts'
 
 /** The store's response, or an error message. */
@@ -45,6 +46,12 @@ export class Marks {
   /** As `Store.list`. */
   list(prefix: string, after: string | undefined, limit: number): Promise<StoreResult<MarkRow[]>> {
     return this.#ask(() => this.#store.list(prefix, after, limit))
+  }
+
+  /** The generation that `store resume` has set. Undefined if there is none, or if the store does not respond. */
+  async lowestGeneration(): Promise<bigint | undefined> {
+    const { response } = await this.#ask(() => this.#store.maintenance.status())
+    return response?.floor === undefined ? undefined : splitToken(response.floor).generation
   }
 
   /** How many scopes have a mark. Returns the last known count if the store does not respond. */

@@ -18,9 +18,12 @@ import type { OverrideRequest } from '../../admin/overrides.ts'
 import { parseSpan } from '../../base/duration.ts'
 import { capitalized } from '../../base/text.ts'
 import { nearest } from '../../config/errors.ts'
-import type { HistoryEntry } from '../../diagnostics/history/history.ts'
+import { HISTORY_EVENTS, type HistoryEntry } from '../../diagnostics/history/history.ts'
 import { scopeSettingsOf, situationOf } from '../../diagnostics/diagnosis/situation.ts'
 import { diagnosisOf } from '../../diagnostics/diagnosis/diagnosis.ts'
+import { historyLinesOf } from '../../diagnostics/diagnosis/history-lines.ts'
+import { urgencyOf } from '../../diagnostics/diagnosis/urgency.ts'
+import { withPlace } from '../../diagnostics/place.ts'
 import { describeScopeStatus } from '../../diagnostics/status/of-scope.ts'
 import { command, duration } from '../../diagnostics/words.ts'
 import { quoted } from '../../base/shell.ts'
@@ -28,7 +31,7 @@ import { explainRaised, explainReloaded } from '../output/results.ts'
 import { saveBackup } from './backup.ts'
 import { addCompletionCommand } from './completion.ts'
 import { DATA_HELP, foldersOf, type DataDirFlags } from '../data-dir.ts'
-import { EVENTS, historyTable } from '../output/history.ts'
+import { historyTable } from '../output/history.ts'
 import { paragraph, type Screen } from '../output/layout.ts'
 import { addManualCommand } from './manual.ts'
 import { sanitize, sanitizedJson } from '../output/sanitize.ts'
@@ -142,9 +145,6 @@ export function addConsoleCommands(program: Command, host: Host): void {
   addManualCommand(program, (text) => host.print(text))
 }
 
-/** The start of a command that must be told where the proxy is, and does not say so yet. */
-const LACKS_PLACE = /^fencing-proxy (store resume|(?!serve|run|store)[a-z]+)\b(?! --(config|data) )/
-
 async function run(
   host: Host,
   flags: DataDirFlags,
@@ -153,9 +153,9 @@ async function run(
   host.begin()
   const place = (['data', 'config'] as const).flatMap((flag) => {
     const value = flags[flag]
-    return value === undefined ? [] : [` --${flag} ${quoted(value)}`]
+    return value === undefined ? [] : [`--${flag}`, value]
   })
-  const again = (command: string) => command.replace(LACKS_PLACE, (start) => start + place.join(''))
+  const again = (command: string) => withPlace(command, place)
   try {
     await use({ host, proxy: new AdminClient(foldersOf(flags, host.env)), again })
   } catch (error) {
@@ -254,12 +254,14 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
   const { host, proxy } = it
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
   const { busy, settings, total, trouble } = overview
-  const stuck = busy
+  const situations = busy
     .filter(({ scope, holder }) => scope.startsWith(prefix) && !(held && holder === undefined))
     .map((view) => situationOf(view, settings, Date.parse(overview.now)))
-    .filter(({ waiting, blocker }) => waiting.length > 0 && blocker !== undefined)
+  const stuck = situations.filter(
+    ({ waiting, blocker }) => waiting.length > 0 && blocker !== undefined,
+  )
   const scopes = stuck.map(({ view }) => view)
-  // Only the history knows the clients that poll, or have given up. Its trouble also covers silent replicas.
+  // Only the history knows the new owners that have given up. Its trouble also covers silent replicas.
   const hasHistory = noteTroubles(host, [await historyTrouble(proxy)])
   if (trouble !== undefined) host.note(`${capitalized(sanitize(trouble))}.`)
   const isComplete = hasHistory && overview.replicas.every((other) => other.trouble === undefined)
@@ -275,6 +277,9 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
     host.note(isComplete && !isCut ? 'Nobody waits.' : 'No waiting client was found.')
     suggest(it, 'If writes fail, see what was refused', 'fencing-proxy history --since 1h')
   }
+  const silent = situations.find((one) => one.waiting.length === 0 && urgencyOf(one) === 'waiting')
+  if (silent !== undefined)
+    suggest(it, 'A silent holder keeps others out of a scope', command('show', silent.view.scope))
 }
 
 /** Why the history of any replica cannot be read. */
@@ -299,7 +304,7 @@ async function show(it: Run, scope: string, { json }: Flags): Promise<void> {
   }
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
   const now = Date.now()
-  const diagnosis = diagnosisOf(view, scopeSettingsOf(overview), now)
+  const diagnosis = diagnosisOf(view, scopeSettingsOf(overview), now, overview)
   const status = describeScopeStatus(view, diagnosis.advice, overview)
   warn(host, overview)
   await host.print(showDiagnosis(view, diagnosis, status, it.again, host.screen, now))
@@ -344,7 +349,7 @@ async function listHistory(it: Run, scope: string | undefined, flags: HistoryFla
   )) {
     troubles.add(trouble)
     if (flags.json) await host.print(begins + jsonItems(entries, listed))
-    else if (entries.length > 0) await host.print(layOut(entries, Date.now()))
+    else if (entries.length > 0) await host.print(layOut(historyLinesOf(entries), Date.now()))
     begins = ''
     listed += entries.length
   }
@@ -377,6 +382,8 @@ function historyQuery(scope: string | undefined, { since, event }: HistoryFlags)
   }
   return query
 }
+
+const EVENTS: readonly string[] = HISTORY_EVENTS
 
 const NEWEST = 200
 

@@ -2,46 +2,44 @@
  * Explains the state of the fence for the web UI and `fencing-proxy show`. This directory is pure, and also runs
  * in browsers.
  *
- * `situation.ts` works out who waits for what. The other files turn that into text.
+ * `situation.ts` works out who waits for what. `verdict.ts` and `advice.ts` put that into words. The past is only
+ * drawn (`lanes.ts`) and listed (`history-lines.ts`).
  */
-import type { ScopeView } from '../views.ts'
-import { readable, type RichText } from '../words.ts'
-import { adviceOn, type Advice } from './advice.ts'
-import { eventsOf, type DiagnosisEvent } from './events.ts'
+import type { Advice } from '../remedies/advice.ts'
+import type { Overview, ScopeView } from '../views.ts'
+import type { RichText } from '../words.ts'
+import { adviceOn } from './advice.ts'
 import { lanesOf, type Lane } from './lanes.ts'
 import { situationOf, type ScopeSettings } from './situation.ts'
-import { verdictOf } from './verdict.ts'
+import { describeMark, verdictOf } from './verdict.ts'
 
-export type { Advice } from './advice.ts'
-export type { DiagnosisEvent } from './events.ts'
 export type { Lane } from './lanes.ts'
 export type { Tone, RichText } from '../words.ts'
 
 /** The state of one scope, and what to do about it. All times are ms since 1970. */
 export interface Diagnosis {
-  /** The exact name, for the admin API. */
-  readonly scope: string
-  /** The name, sanitized for display. */
-  readonly name: string
+  /** Its mark, and who has set it when. */
+  readonly mark: string
   /** Who owns the scope, and whether it is blocked. */
   readonly verdict: RichText
   /** One for each owner and each client that requests the lease, oldest first. */
   readonly lanes: readonly Lane[]
   /** At least one, even if it is "Nothing." */
   readonly advice: readonly Advice[]
-  /** The newest first. */
-  readonly events: readonly DiagnosisEvent[]
 }
 
-/** `now` in ms since 1970, by the clock that the view was made with. */
-export function diagnosisOf(view: ScopeView, settings: ScopeSettings, now: number): Diagnosis {
+/** `now` is by the clock that the view was made with. With an `overview`, the remedies fit the deployment. */
+export function diagnosisOf(
+  view: ScopeView,
+  settings: ScopeSettings,
+  now: number,
+  overview?: Overview,
+): Diagnosis {
   const situation = situationOf(view, settings, now)
   return {
-    scope: view.scope,
-    name: readable(view.scope, 200),
+    mark: describeMark(view, now),
     verdict: verdictOf(situation),
     lanes: lanesOf(situation),
-    advice: adviceOn(situation),
-    events: eventsOf(situation),
+    advice: adviceOn(situation, overview),
   }
 }

@@ -38,6 +38,12 @@ export function wasLetThrough({ event, result }: HistoryEntry): boolean {
   return event === 'write_passed' || result === OBSERVED
 }
 
+/** Why these writes were refused, or would have been, unless that is a stale token. */
+export function causeOf({ event, result = 'refused' }: HistoryEntry): string | undefined {
+  if (event === 'unissued_write') return 'unissued'
+  return event === 'write_refused' || event === 'write_passed' ? result : undefined
+}
+
 /** Says when writes that were let through are refused. Some pass on an enforcing route too, if the settings ask for it. */
 export function wouldBeRefused({ result }: HistoryEntry): string {
   const mayBeMeant = result === 'missing' || result === 'unscoped' || result === 'unmatched'

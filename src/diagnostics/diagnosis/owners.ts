@@ -1,7 +1,7 @@
 import type { AskView, ScopeView } from '../views.ts'
 import type { HistoryEntry, HistoryEvent } from '../history/history.ts'
-import { parseToken } from '../../base/token.ts'
-import { readable } from '../words.ts'
+import { parseToken, splitToken } from '../../base/token.ts'
+import { andOthers, readable } from '../words.ts'
 import { hasVerifiedToken } from './entries.ts'
 
 /** A current or former owner of the scope. */
@@ -85,8 +85,9 @@ function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[
   const takeovers = entries.filter(({ event }) => TAKES_OVER.has(event))
   const times = takeovers.map(({ at }) => Date.parse(at))
   // A mark that an operator has set gets its owner with the first write.
-  const firstUse = view.raisedBy?.by === undefined ? undefined : entries[0]?.at
-  if (token === view.mark) times.push(Date.parse(firstUse ?? view.raisedAt))
+  const firstUse = wasSetManually(view) ? entries[0]?.at : undefined
+  const since = firstUse ?? (wasResumed(view) ? undefined : view.raisedAt)
+  if (token === view.mark && since !== undefined) times.push(Date.parse(since))
   // A manual release is also recorded as `lease_released`.
   const end =
     entries.find(({ event }) => event === 'released_by_hand') ??
@@ -99,6 +100,18 @@ function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[
     ended: end && how && { at: Date.parse(end.at), how },
     entries,
   }
+}
+
+export function wasSetManually(view: ScopeView): boolean {
+  return view.raisedBy?.by !== undefined || wasResumed(view)
+}
+
+/** `store resume` raises marks to the start of a generation. It records no raiser, and leaves `raisedAt` as it was. */
+export function wasResumed({ mark, raisedBy }: ScopeView): boolean {
+  const token = parseToken(mark)
+  if (token === undefined || raisedBy !== undefined) return false
+  const { generation, number } = splitToken(token)
+  return generation > 0n && number === 0n
 }
 
 function nameOf(
@@ -140,6 +153,13 @@ export function senderOf({
   remote = 'unknown',
 }: Pick<HistoryEntry, 'holder' | 'client' | 'remote'>): string {
   return readable(holder ?? client ?? (NOWHERE.has(remote) ? SOMEBODY : remote), 40)
+}
+
+/** Names the first sender, and counts the others. */
+export function sendersOf(entries: readonly HistoryEntry[]): string {
+  const senders = new Set(entries.map(senderOf))
+  const [first = SOMEBODY] = senders
+  return andOthers(first, senders.size)
 }
 
 /** Addresses that identify no client. All clients of a Unix socket share one. */

@@ -1,10 +1,10 @@
-import type { AskView, LeaseView, Overview, ScopeView, Settings, WriteView } from '../views.ts'
+import { groupBy, sumBy } from '../../base/lists.ts'
+import type { LeaseView, Overview, ScopeView, Settings, WriteView } from '../views.ts'
 import type { HistoryEntry } from '../history/history.ts'
-import { HOUR, MINUTE, andOthers, readable } from '../words.ts'
-import { groupClientErrors, type ClientErrors } from './client-errors.ts'
-import { OBSERVED, isOverlapped } from './entries.ts'
+import { HOUR, MINUTE, readable } from '../words.ts'
+import { OBSERVED } from './entries.ts'
 import { highMarkOf, sinceReset, type HighMark } from './high-mark.ts'
-import { SOMEBODY, grantingTo, isOlder, ownersOf, senderOf, type Owner } from './owners.ts'
+import { grantingTo, isOlder, ownersOf, senderOf, wasSetManually, type Owner } from './owners.ts'
 
 /** Facts derived from the view of a scope. All times are ms since 1970. */
 export interface Situation {
@@ -15,18 +15,12 @@ export interface Situation {
   readonly owners: readonly Owner[]
   /** The one with the newest token. */
   readonly owner: Owner
-  /** The newest owner if it waits, then the clients that request the lease, longest wait first. */
+  /** The newest owner if it waits, then the clients with a pending lease request, longest wait first. */
   readonly waiting: readonly Waiting[]
   /** What they wait for, or would have to wait for. */
   readonly blocker: Blocker | undefined
   /** Owners whose writes came too late in the last hour. The latest comes last. */
   readonly late: readonly Late[]
-  /** The other objections to writes in the last hour, by reason. The latest comes first. */
-  readonly errors: readonly ClientErrors[]
-  /** Observed writes of the last hour that were still open when a newer owner began to write, newest first. */
-  readonly overlapped: readonly HistoryEntry[]
-  /** Writes of the last hour to which the API did not respond in time, newest first. */
-  readonly timedOut: readonly HistoryEntry[]
   /** Set if the mark seems to be wrong. */
   readonly highMark: HighMark | undefined
 }
@@ -78,16 +72,13 @@ export type Behind<Kind extends Blocker['is']> = Extract<Blocker, { is: Kind }>
 export interface Late {
   readonly owner: Owner
   readonly count: number
-  /** The different names of those who sent them. */
-  readonly senders: readonly string[]
-  readonly since: number
   readonly until: number
   /** They were forwarded anyway, because the route is in observe mode. */
   readonly passed: boolean
 }
 
-/** A client that retries within this time counts as waiting. */
-const ASKS_AGAIN = 5 * MINUTE
+/** A client that was turned away within this time may still want the scope. */
+export const ASKS_AGAIN = 5 * MINUTE
 
 /** Holders of longer leases may not renew them at all, or only once in hours. */
 const LONG_LEASE = 15 * MINUTE
@@ -106,11 +97,10 @@ export function situationOf(whole: ScopeView, settings: ScopeSettings, now: numb
     ended: undefined,
     entries: [],
   }
-  const waiting = [...waitsOf(view, owner, now), ...asksOf(view, now)].toSorted(
+  const waiting = [...waitsOf(view, owner, now), ...asksOf(view)].toSorted(
     (a, b) => Number(b.owns) - Number(a.owns) || a.since - b.since,
   )
   const isOwnerWaiting = waiting.some(({ owns }) => owns)
-  const lastHour = view.history.filter(({ until }) => now - Date.parse(until) < HOUR)
   return {
     view,
     settings,
@@ -123,11 +113,6 @@ export function situationOf(whole: ScopeView, settings: ScopeSettings, now: numb
     late: owners
       .flatMap((each) => [lateOf(each, true, now), lateOf(each, false, now)].flat())
       .toSorted((a, b) => a.until - b.until),
-    errors: groupClientErrors(lastHour),
-    overlapped: lastHour.filter(isOverlapped),
-    timedOut: lastHour.filter(
-      ({ event, result }) => event === 'outcome_unknown' && result === 'timeout',
-    ),
   }
 }
 
@@ -141,21 +126,6 @@ export function ownerName({ owners, owner }: Situation, token: string): string {
   const name = owners.find((each) => each.token === token)?.name
   if (name === undefined) return `token ${readable(token)}`
   return name === owner.name && token !== owner.token ? `${name} (token ${readable(token)})` : name
-}
-
-/** Names the sender of a late write. The token may have been handed on by the owner that first used it. */
-export function lateWriter(situation: Situation, token: string, sender = SOMEBODY): string {
-  const owner = situation.owners.find((each) => each.token === token)
-  const hadLease = owner?.entries.some(({ holder }) => holder !== undefined) === true
-  if (hadLease || sender === SOMEBODY || sender === owner?.name) return ownerName(situation, token)
-  return `${sender} (token ${readable(token)})`
-}
-
-/** Names the senders of these writes. A holder is known only for a verified token. */
-export function sendersOf(entries: readonly HistoryEntry[]): string {
-  const senders = new Set(entries.map(senderOf))
-  const [first = SOMEBODY] = senders
-  return andOthers(first, senders.size)
 }
 
 /** The newest owner, if it waits for older writes to end. */
@@ -204,46 +174,18 @@ function isStillBlocked(view: ScopeView, { entries }: Owner, now: number): boole
   return isBlocked && now - Date.parse(timeout.until) < ASKS_AGAIN
 }
 
-/** The clients that request the lease, one for each holder name. */
-function asksOf(view: ScopeView, now: number): Waiting[] {
+/** The clients with a pending request for the lease, one for each holder name. One that was refused may have exited. */
+function asksOf(view: ScopeView): Waiting[] {
   const granting = grantingTo(view)
   const owner = view.lease?.holder ?? granting?.holder ?? view.raisedBy?.holder
-  const asking = new Map<string, Waiting>()
-  const note = ({ holder, since }: AskView, queues: boolean) => {
-    const known = asking.get(holder)
-    asking.set(holder, {
-      // Workers on one machine have the same name, unless they choose one.
-      who: `${readable(holder, 40)}${holder === owner ? ' (another request)' : ''}`,
-      since: Math.min(Date.parse(since), known?.since ?? Infinity),
-      owns: false,
-      queues: queues || known?.queues === true,
-    })
-  }
-  for (const ask of view.asking) if (ask !== granting) note(ask, true)
-  for (const [holder, { since, until }] of refusedAsks(view.history)) {
-    if (holder === owner && until < Date.parse(view.raisedAt)) continue
-    if (asking.has(holder) || now - until < ASKS_AGAIN) {
-      note({ holder, since: new Date(since).toISOString() }, false)
-    }
-  }
-  return [...asking.values()]
-}
-
-/** For each client that was refused the lease: the start and end of its latest series of retries. */
-function refusedAsks(history: readonly HistoryEntry[]) {
-  const asks = new Map<string, { since: number; until: number }>()
-  /** Clients that were granted the lease later. */
-  const granted = new Set<string>()
-  for (const { event, at, until, holder } of history) {
-    if (holder === undefined) continue
-    if (event === 'lease_granted') granted.add(holder)
-    if (event !== 'lease_refused' || granted.has(holder)) continue
-    const [first, last] = [Date.parse(at), Date.parse(until)]
-    const later = asks.get(holder)
-    if (later === undefined) asks.set(holder, { since: first, until: last })
-    else if (later.since - last < ASKS_AGAIN) later.since = Math.min(first, later.since)
-  }
-  return asks
+  const asking = view.asking.filter((ask) => ask !== granting)
+  return groupBy(asking, ({ holder }) => holder).map(([{ holder, since }]) => ({
+    // Workers on one machine have the same name, unless they choose one.
+    who: `${readable(holder, 40)}${holder === owner ? ' (another request)' : ''}`,
+    since: Date.parse(since),
+    owns: false,
+    queues: true,
+  }))
 }
 
 /** How long newer owners wait after these writes have timed out. Older replicas do not report it. */
@@ -318,19 +260,16 @@ function lateOf(owner: Owner, passed: boolean, now: number): Late[] {
     ({ event, until, result }) =>
       event === 'stale_write' && (result === OBSERVED) === passed && now - Date.parse(until) < HOUR,
   )
-  const [first] = late
-  if (first === undefined) return []
-  const count = late.reduce((sum, { count }) => sum + count, 0)
+  if (late.length === 0) return []
   const until = Math.max(...late.map(({ until }) => Date.parse(until)))
-  const senders = [...new Set(late.map(senderOf))]
-  return [{ owner, count, senders, since: Date.parse(first.at), until, passed }]
+  return [{ owner, count: sumBy(late, ({ count }) => count), until, passed }]
 }
 
 /** Whether this token has no owner, because an operator set the mark to it. */
 export function isUnowned({ view, owner }: Situation, token: string): boolean {
   return (
     token === view.mark &&
-    view.raisedBy?.by !== undefined &&
+    wasSetManually(view) &&
     view.lease?.token !== token &&
     owner.entries.length + view.writes.filter((write) => write.token === token).length === 0
   )

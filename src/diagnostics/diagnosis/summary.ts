@@ -1,9 +1,9 @@
 /** The lists of scopes on the page. The overall status is in `../status/`. */
 import { groupBy } from '../../base/lists.ts'
+import { nameReason } from '../findings/wording.ts'
 import type { Overview, RecentEntry } from '../views.ts'
 import { andOthers, clockTime, duration, readable, thousands, type Tone } from '../words.ts'
-import { describeClientError } from './client-errors.ts'
-import { wasLetThrough } from './entries.ts'
+import { causeOf, wasLetThrough } from './entries.ts'
 import { senderOf } from './owners.ts'
 import { ownerName, scopeSettingsOf, situationOf, type Situation } from './situation.ts'
 import { SOON, unansweredMs, urgencyOf, type Urgency } from './urgency.ts'
@@ -30,18 +30,21 @@ export function groupScopes(overview: Overview): Group[] {
   const { busy, recent } = overview
   const now = Date.parse(overview.now)
   const situations = busy.map((view) => situationOf(view, scopeSettingsOf(overview), now))
-  const those = (urgency: Urgency) =>
-    situations
+  const those = (urgency: Urgency, among = situations) =>
+    among
       .filter((situation) => urgencyOf(situation) === urgency)
       // An unresponsive upstream is more urgent than a silent lease holder.
       .toSorted((a, b) => rank(a) - rank(b))
       .map((situation) => line(situation.view.scope, stateOf(situation)))
-  const [stuck, waiting] = [those('stuck'), those('waiting')]
+  const awaited = situations.filter(({ waiting }) => waiting.length > 0)
+  const others = situations.filter(({ waiting }) => waiting.length === 0)
+  const [stuck, waiting] = [those('stuck'), those('waiting', awaited)]
   const groups: Group[] = [
     { title: 'Stuck', tone: 'wait', scopes: stuck },
     { title: 'Mark too high', tone: 'refused', scopes: those('high mark') },
     { title: 'Locked out manually', tone: 'refused', scopes: those('locked out') },
     { title: 'Long waits', tone: 'wait', scopes: waiting },
+    { title: 'Silent holders', tone: 'wait', scopes: those('waiting', others) },
     { title: 'Continues automatically', tone: 'wait', scopes: those('soon') },
     { title: 'No response yet', tone: 'wait', scopes: those('slow') },
     { title: 'Queued for a lease', scopes: those('queued') },
@@ -88,15 +91,13 @@ function stateOf(situation: Situation): string {
   if (urgencyOf(situation) === 'locked out') {
     return `${ownerName(situation, late.at(-1)?.owner.token ?? '')} still uses an old token`
   }
+  if (blocker?.is === 'lease' && blocker.isSilent && urgencyOf(situation) !== 'slow')
+    return `${readable(blocker.lease.holder, 40)} has been silent for ${duration(now - blocker.heardAt)}`
   if (first === undefined || blocker === undefined) {
     return `${ownerName(situation, owner.token)}, for ${duration(unansweredMs(view.writes, now))}`
   }
-  if (blocker.is === 'lease') {
-    const holder = readable(blocker.lease.holder, 40)
-    return blocker.isSilent
-      ? `${holder} has been silent for ${duration(now - blocker.heardAt)}`
-      : `${first.who}, when ${holder} is done`
-  }
+  if (blocker.is === 'lease')
+    return `${first.who}, when ${readable(blocker.lease.holder, 40)} is done`
   const { unblockedBy } = blocker
   if (unblockedBy !== undefined && (blocker.is === 'settling' || unblockedBy - now <= SOON)) {
     return `${first.who}, in ${duration(unblockedBy - now)}`
@@ -119,10 +120,10 @@ function late(recent: readonly RecentEntry[], isForwarded: boolean, now: number)
 /** Writes that were refused, or would be, for a reason other than a stale token. */
 function errors(recent: readonly RecentEntry[], isForwarded: boolean): Line[] {
   const refused = recent.filter(
-    (entry) => describeClientError(entry) !== undefined && wasLetThrough(entry) === isForwarded,
+    (entry) => causeOf(entry) !== undefined && wasLetThrough(entry) === isForwarded,
   )
   const describe = (entry: RecentEntry) =>
-    `${andOthers(senderOf(entry), entry.senders)}, ${describeClientError(entry)?.how}`
+    `${andOthers(senderOf(entry), entry.senders)}, ${nameReason(causeOf(entry) ?? '')}`
   return linesOf(refused, describe, 3)
 }
 

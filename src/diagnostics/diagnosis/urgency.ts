@@ -1,14 +1,21 @@
 /** How urgent the state of a scope is. The findings, the page and `show` all use this one judgement. */
 import type { WriteView } from '../views.ts'
 import { MINUTE } from '../words.ts'
-import { isUnowned, type Blocker, type Situation, type Waiting } from './situation.ts'
+import {
+  ASKS_AGAIN,
+  isUnowned,
+  lastAskOf,
+  type Blocker,
+  type Situation,
+  type Waiting,
+} from './situation.ts'
 
 export type Urgency =
   /** A client has waited for longer than the settings allow. */
   | 'stuck'
   /** New owners are refused, or would be, because the mark is too high. */
   | 'high mark'
-  /** A client has a long wait, which the settings allow. */
+  /** A client has a long wait, or a silent holder's lease keeps clients out. The settings allow that. */
   | 'waiting'
   /** A client is waiting, but not for long. */
   | 'soon'
@@ -36,10 +43,19 @@ export function urgencyOf(situation: Situation): Urgency {
   const wait = waitOf(situation)
   if (highMark !== undefined && wait !== 'stuck') return 'high mark'
   if (wait !== undefined) return wait
+  if (keepsOthersOut(situation)) return 'waiting'
   const isStillWriting = late.some(({ until }) => now - until < MINUTE)
   // With leases, the next request for one gets a token above the mark.
   if (isStillWriting && !settings.leases && isUnowned(situation, view.mark)) return 'locked out'
   return unansweredMs(view.writes, now) > SOON ? 'slow' : 'none'
+}
+
+/** Whether a silent holder keeps the lease for long, and a request for it was just refused. Nobody need wait for it. */
+function keepsOthersOut({ view, blocker, now }: Situation): boolean {
+  if (blocker?.is !== 'lease' || !blocker.isSilent) return false
+  const ask = lastAskOf(view)
+  const isWanted = ask !== undefined && now - Date.parse(ask.until) < ASKS_AGAIN
+  return isWanted && blocker.unblockedBy - now > SOON
 }
 
 /** Judges the wait of the first client. Undefined if nobody waits. */

@@ -3,23 +3,20 @@ import { formatToken } from '../../base/token.ts'
 import type { ScopeView } from '../views.ts'
 import {
   MINUTE,
+  ago,
   pastTime,
   counted,
   duration,
   readable,
   strong,
-  plainText,
   timeLeft,
   type RichText,
 } from '../words.ts'
-import { MAX_REASONS, groupClientErrors, remedyFor } from './client-errors.ts'
 import { resetOf, type HighMark } from './high-mark.ts'
-import { senderOf, type LeaseEnd } from './owners.ts'
-import { describeErrors, describePastWrites } from './past-writes.ts'
+import { senderOf, wasResumed, type LeaseEnd } from './owners.ts'
 import {
   ownerName,
   isUnowned,
-  lastAskOf,
   type Behind,
   type Blocker,
   type Situation,
@@ -27,34 +24,26 @@ import {
 } from './situation.ts'
 import { LONG, unansweredMs, unansweredSince, waitOf } from './urgency.ts'
 
-/** Says briefly who owns a scope, whether it is blocked, and what went wrong there in the last hour. */
-export function verdictOf(situation: Situation): RichText {
-  const sentences = [
-    ...presentState(situation),
-    ...describePastWrites(situation),
-    ...gaps(situation.view),
-  ]
-  return sentences.flatMap((sentence, i) => (i === 0 ? sentence : [' ', ...sentence]))
+/** `mark 42, raised 31 s ago by 10.0.0.1` */
+export function describeMark(view: ScopeView, now: number): string {
+  const { raisedAt, raisedBy } = view
+  const mark = `mark ${readable(view.mark)}`
+  if (wasResumed(view)) return `${mark}, set by store resume`
+  const changed = `${resetOf(view) === undefined ? 'raised' : 'lowered'} ${ago(raisedAt, now)}`
+  if (raisedBy === undefined) return `${mark}, ${changed}`
+  return `${mark}, ${changed} by ${readable(raisedBy.by ?? senderOf(raisedBy), 40)}`
 }
 
-/** Says in plain sentences who has tried to write to a scope that has no mark, and what they should change. */
-export function describeUnowned(
-  known: Pick<ScopeView, 'history' | 'trouble'>,
-  now: number,
-): string[] {
-  const errors = groupClientErrors(known.history)
-  const remedies = errors.slice(0, MAX_REASONS).flatMap(({ who, result, wouldBeRefused }) => {
-    // A write that passed may be meant to, and this text has no room to say so.
-    return wouldBeRefused === undefined ? (remedyFor(result).what?.(who) ?? []) : []
-  })
-  const facts = describeErrors(errors, now).map(plainText)
-  return [...facts, ...remedies, ...gaps(known).map(plainText)]
+/** Says briefly who owns a scope, and whether it is blocked. */
+export function verdictOf(situation: Situation): RichText {
+  const sentences = [...presentState(situation), ...gaps(situation.view)]
+  return sentences.flatMap((sentence, i) => (i === 0 ? sentence : [' ', ...sentence]))
 }
 
 function presentState(situation: Situation): RichText[] {
   const { waiting, blocker, highMark } = situation
   const [first] = waiting
-  const wrongMark = highMark === undefined ? [] : [tooHigh(situation, highMark)]
+  const wrongMark = highMark === undefined ? [] : [tooHigh(highMark)]
   if (first !== undefined && blocker !== undefined) {
     const overdue = waitOf(situation) === 'stuck' ? [OVERDUE] : []
     return [blocked(situation, first, blocker), ...overdue, ...wrongMark]
@@ -65,18 +54,15 @@ function presentState(situation: Situation): RichText[] {
 
 const OVERDUE: RichText = [waits('That is longer than the settings allow'), '.']
 
-function gaps({ trouble }: Pick<ScopeView, 'trouble'>): RichText[] {
+export function gaps({ trouble }: Pick<ScopeView, 'trouble'>): RichText[] {
   return trouble === undefined ? [] : [[`This may be incomplete: ${readable(trouble, 2_000)}.`]]
 }
 
-function tooHigh({ view, owner, now }: Situation, highMark: HighMark): RichText {
-  const { count, first, last, isObserved } = highMark
+function tooHigh({ count, first, last, isObserved }: HighMark): RichText {
   const fate = isObserved ? 'would be refused in enforce mode' : 'were refused'
   return [
     { text: 'The mark seems too high', is: 'refused' },
-    `: ${counted(count, 'rising token')}, from ${formatToken(first)} to ${formatToken(last)}, ${fate}. `,
-    strong(readable(view.raisedBy?.by ?? owner.name ?? 'Somebody', 40)),
-    ` set it to ${readable(view.mark)} at ${pastTime(Date.parse(view.raisedAt), now)}.`,
+    `: ${counted(count, 'rising token')}, from ${formatToken(first)} to ${formatToken(last)}, ${fate}.`,
   ]
 }
 
@@ -125,7 +111,7 @@ function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichTe
     case 'unseen':
       return [name, ' owns it, but ', waited, ' for older writes to end.']
     case 'lease':
-      return behindLease(situation, first, blocker)
+      return [...describeLease(situation, blocker), ' ', ...describeAsks(situation, first)]
     default:
       return blocker satisfies never
   }
@@ -176,23 +162,23 @@ function behindSettle(
   ]
 }
 
-function behindLease(
-  { now, waiting }: Situation,
-  first: Waiting,
-  blocker: Behind<'lease'>,
-): RichText {
-  const others = waiting.length === 1 ? ' asks' : ` and ${counted(waiting.length - 1, 'other')} ask`
-  const asks = [strong(first.who), `${others} for it.`]
+function describeLease({ now }: Situation, blocker: Behind<'lease'>): RichText {
   const holder = strong(readable(blocker.lease.holder, 40))
-  const silentFor = duration(now - blocker.heardAt)
-  if (!blocker.isSilent) return [holder, ` owns it, and was heard from ${silentFor} ago. `, ...asks]
-  const holds = ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, but `
-  return [holder, holds, waits(`has not been heard from for ${silentFor}`), '. ', ...asks]
+  const holds = ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, `
+  const silence = duration(now - blocker.heardAt)
+  return blocker.isSilent
+    ? [holder, holds, 'but ', waits(`has not been heard from for ${silence}`), '.']
+    : [holder, holds, `and was heard from ${silence} ago.`]
+}
+
+function describeAsks({ waiting }: Situation, first: Waiting): RichText {
+  const others = waiting.length === 1 ? ' asks' : ` and ${counted(waiting.length - 1, 'other')} ask`
+  return [strong(first.who), `${others} for it.`]
 }
 
 function describeUnknownOutcome(who: RichText[number], unknown: HistoryEntry): RichText {
   if (unknown.result === 'reset') return ['The API aborted a write of ', who]
-  if (unknown.result === 'timeout') return ['The API did not respond to a write of ', who]
+  if (unknown.result === 'timeout') return ['A write of ', who, ' timed out']
   return ['A write of ', who, ' was aborted']
 }
 
@@ -203,23 +189,14 @@ function ownership(situation: Situation): RichText {
   const [asking] = waiting
   if (asking !== undefined)
     return ['Nobody holds it, and ', strong(asking.who), ' has asked for it.']
-  if (isUnowned(situation, owner.token)) return raisedManually(situation)
+  if (isUnowned(situation, owner.token))
+    return ['Nobody has taken the scope over since its mark was set.']
   if (view.lease === undefined && owner.ended !== undefined) {
     const ended = `${ENDED[owner.ended.how]} ${pastTime(owner.ended.at, now)}`
     return ['Nobody holds it. The last owner was ', name, `; ${ended}.`]
   }
-  if (blocker?.is === 'lease' && blocker.isSilent) {
-    const silence = duration(now - blocker.heardAt)
-    const ask = lastAskOf(view)
-    const others =
-      ask === undefined
-        ? 'Nobody else asks for it.'
-        : `${senderOf(ask)} asked for it ${duration(now - Date.parse(ask.until))} ago.`
-    return [
-      name,
-      ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, but has not been heard from for ${silence}. ${others}`,
-    ]
-  }
+  if (blocker?.is === 'lease') return describeLease(situation, blocker)
+  if (owner.name === undefined && owner.entries.length === 0) return ['Its owner is not known.']
   const writes = owner.entries.filter(({ event }) => event === 'write')
   const wroteAt = Math.max(...writes.map((write) => Date.parse(write.until)))
   if (view.writes.length > 0 || now - wroteAt < 5 * MINUTE)
@@ -233,24 +210,4 @@ const ENDED: Readonly<Record<LeaseEnd, string>> = {
   released: 'it released its lease at',
   abandoned: 'its lease request was abandoned at',
   manual: 'its lease was ended manually at',
-}
-
-function raisedManually({ view, now }: Situation): RichText {
-  const { by = '' } = view.raisedBy ?? {}
-  const at = pastTime(Date.parse(view.raisedAt), now)
-  const reset = resetOf(view)
-  if (reset !== undefined) {
-    return [
-      strong(readable(by, 40)),
-      ` lowered its mark from ${readable(reset.mark ?? '')} to ${readable(view.mark)} at ${at}. Nobody has taken the scope over since.`,
-    ]
-  }
-  const lately = view.history.find(
-    ({ event }) => event === 'released_by_hand' || event === 'raised_by_hand',
-  )
-  const did =
-    lately?.event === 'released_by_hand' && lately.holder !== undefined
-      ? ` ended the lease of ${readable(lately.holder, 40)}`
-      : ` raised its mark to ${readable(view.mark)}`
-  return [strong(readable(by, 40)), `${did} at ${at}. Nobody has taken the scope over since.`]
 }

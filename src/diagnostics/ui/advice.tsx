@@ -1,5 +1,10 @@
-import { useState } from 'preact/hooks'
+import { createContext } from 'preact'
+import { useContext, useState } from 'preact/hooks'
+import { withPlace } from '../place.ts'
 import type { Advice } from '../remedies/advice.ts'
+
+/** The flags with which a command reaches this proxy. */
+export const Place = createContext<readonly string[]>([])
 
 export function AdviceList({ advice }: { advice: readonly Advice[] }) {
   return (
@@ -7,14 +12,15 @@ export function AdviceList({ advice }: { advice: readonly Advice[] }) {
       {advice.map(({ what, why, command }, i) => (
         <li key={`${i} ${command}`}>
           <strong>{what}</strong> <span>{why}</span>
-          {command !== undefined && <Command text={command} />}
+          {command !== undefined && <Command command={command} />}
         </li>
       ))}
     </ol>
   )
 }
 
-export function Command({ text }: { text: string }) {
+export function Command({ command }: { command: string }) {
+  const text = withPlace(command, useContext(Place))
   const [copied, setCopied] = useState(false)
   const copy = async () => {
     try {

@@ -1,14 +1,11 @@
-import { useState } from 'preact/hooks'
 import type { Overview, Problem, ScopeView } from '../views.ts'
-import { diagnosisOf, type DiagnosisEvent, type RichText } from '../diagnosis/diagnosis.ts'
+import { diagnosisOf, type RichText } from '../diagnosis/diagnosis.ts'
 import { scopeSettingsOf } from '../diagnosis/situation.ts'
 import { describeScopeStatus } from '../status/of-scope.ts'
 import { command } from '../words.ts'
 import { AdviceList, Command } from './advice.tsx'
-import { day, second } from './time.ts'
+import { History } from './history.tsx'
 import { Timeline } from './timeline.tsx'
-
-const NEWEST = 12
 
 interface ScopeProps {
   /** The scope's view, or the error. */
@@ -20,9 +17,15 @@ interface ScopeProps {
 /** The diagnosis of one scope. */
 export function Scope({ found, overview, now }: ScopeProps) {
   if ('detail' in found) return <p class="verdict">{found.detail}</p>
-  const { verdict, lanes, advice, events } = diagnosisOf(found, scopeSettingsOf(overview), now)
+  const { mark, verdict, lanes, advice } = diagnosisOf(
+    found,
+    scopeSettingsOf(overview),
+    now,
+    overview,
+  )
   return (
     <>
+      <p class="say">{mark}</p>
       <p class="verdict">
         <Text words={verdict} />
       </p>
@@ -31,42 +34,11 @@ export function Scope({ found, overview, now }: ScopeProps) {
         <h3>What to do</h3>
         <AdviceList advice={describeScopeStatus(found, advice, overview).advice} />
         <div class="terminal">
-          In a terminal <Command text={command('show', found.scope)} />
+          In a terminal <Command command={command('show', found.scope)} />
         </div>
       </section>
-      <Events events={events} now={now} />
+      <History entries={found.history} now={now} />
     </>
-  )
-}
-
-function Events({ events, now }: { events: readonly DiagnosisEvent[]; now: number }) {
-  const [all, setAll] = useState(false)
-  const shown = all ? events : events.slice(0, NEWEST)
-  if (events.length === 0) return null
-  return (
-    <section class="events">
-      <h3>What happened</h3>
-      <ol>
-        {shown.map(({ at, tone, words, detail }, i) => (
-          <li key={events.length - i} class={tone}>
-            <time dateTime={new Date(at).toISOString()}>
-              {day(at) !== day(now) && <span>{day(at)}</span>} {second(at)}
-            </time>
-            <div>
-              <p>
-                <Text words={words} />
-              </p>
-              {detail !== undefined && <p class="detail">{detail}</p>}
-            </div>
-          </li>
-        ))}
-      </ol>
-      {shown.length < events.length && (
-        <button type="button" onClick={() => setAll(true)}>
-          Show {events.length - shown.length} older
-        </button>
-      )}
-    </section>
   )
 }
 

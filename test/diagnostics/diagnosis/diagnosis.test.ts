@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it, test } from 'node:test'
 import type { ScopeView } from '../../../src/diagnostics/views.ts'
-import type { HistoryEntry, HistoryEvent } from '../../../src/diagnostics/history/history.ts'
+import type { HistoryEvent } from '../../../src/diagnostics/history/history.ts'
 import { diagnosisOf, type Diagnosis } from '../../../src/diagnostics/diagnosis/diagnosis.ts'
 import { plainText } from '../../../src/diagnostics/words.ts'
 import {
@@ -13,6 +13,7 @@ import {
   SETTINGS,
   SETTLING,
   SILENT,
+  clock,
   entry,
   iso,
 } from './fixtures.ts'
@@ -20,18 +21,13 @@ import {
 const diagnose = (view: ScopeView) => diagnosisOf(view, SETTINGS, NOW)
 const verdict = (view: ScopeView) => plainText(diagnose(view).verdict)
 const advice = (view: ScopeView) => diagnose(view).advice.map(({ what, why }) => `${what} ${why}`)
-const events = ({ events }: Diagnosis) =>
-  events.map(({ at, words }) => `${time(at)} ${plainText(words)}`)
 const notes = ({ lanes }: Diagnosis) =>
   lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`)
-const time = (at: number) => new Date(at).toTimeString().slice(0, 8)
-
-/** Only BLOCKED has this late write in its history. */
-const LATE_WRITE =
-  ' worker-a did not notice that it had lost the scope; its late write was refused.'
 
 const WAITS_FOR_WRITE =
   'worker-c owns it, but has to wait: a write of worker-b, the previous owner, went to the API and has had no response for 6 min 20 s.'
+
+const HOLDS = 'worker-m holds it for another 25 s, and was heard from 5 s ago.'
 
 /** A scope whose tokens come from a lock service, and in which nothing is in flight. */
 const IDLE = { ...QUIET, scope: '/jobs/5', mark: '42', raisedAt: iso('01:00'), history: [] }
@@ -44,19 +40,11 @@ const staleWrite = (at: string, token: string, mark: string) =>
 
 describe('a write that gets no response', () => {
   it('is named, with its owner and with who waits for it', () => {
-    assert.equal(verdict(BLOCKED), WAITS_FOR_WRITE + LATE_WRITE)
+    assert.equal(verdict(BLOCKED), WAITS_FOR_WRITE)
     assert.deepEqual(notes(diagnose(BLOCKED)), [
       'worker-a 41: late write refused',
       'worker-b 42: no response for 6 min 20 s',
       'worker-c 43: owner, has waited for 4 min 34 s',
-    ])
-    assert.deepEqual(events(diagnose(BLOCKED)), [
-      '03:08:06 worker-c waits for the write of worker-b to end',
-      '03:08:06 worker-c takes over with 43; the lease of worker-b had expired',
-      '03:06:20 worker-b writes, and the API does not respond',
-      '03:02:12 worker-a writes late and is refused; 42 had taken over at 02:58 UTC',
-      '02:58:31 worker-b takes over with 42; the lease of worker-a had expired',
-      '02:51:00 worker-a is the first owner, with 41',
     ])
   })
 
@@ -69,9 +57,7 @@ describe('a write that gets no response', () => {
   })
 
   it('holds up a client that tries again and again, also between two attempts', () => {
-    const { events } = diagnose(BLOCKED_WITHOUT_LEASES)
     assert.equal(verdict(BLOCKED_WITHOUT_LEASES), WAITS_FOR_WRITE)
-    assert.equal(events[0]?.detail, 'e.g. PUT /jobs/17/result, from 10.1.4.31, tried 9 times')
     const between = { ...BLOCKED_WITHOUT_LEASES, waiting: 0, waits: [] }
     assert.equal(verdict(between), WAITS_FOR_WRITE)
   })
@@ -103,10 +89,10 @@ describe('a write that gets no response', () => {
 })
 
 describe('a lease', () => {
-  it('of a silent holder can be ended for those who ask', () => {
+  it('of a silent holder can be ended for those who were refused', () => {
     assert.equal(
       verdict(SILENT),
-      'worker-x holds it for another 21 h 57 min, until 01:10 UTC tomorrow, but has not been heard from for 2 h. worker-y asks for it.',
+      'worker-x holds it for another 21 h 57 min, until 01:10 UTC tomorrow, but has not been heard from for 2 h.',
     )
     const { advice, lanes } = diagnose(SILENT)
     assert.equal(advice[0]?.command, `fencing-proxy release /jobs/204 ${SILENT.mark}`)
@@ -115,11 +101,7 @@ describe('a lease', () => {
       lanes.at(0)?.spans.map(({ is }) => is),
       ['owns', 'quiet'],
     )
-    assert.deepEqual(events(diagnose(SILENT)), [
-      '02:31:00 worker-y asks for the lease',
-      '01:12:30 worker-x writes, and is not heard from again',
-      '01:10:04 worker-x is the first owner, with 7, for 24 h',
-    ])
+    assert.equal(lanes.length, 1, 'worker-y was refused, and may have exited')
   })
 
   it('that expires in seconds needs no operator', () => {
@@ -150,15 +132,17 @@ describe('a lease', () => {
     }
     assert.equal(
       verdict(view),
-      'worker-m owns it, and was heard from 5 s ago. worker-n and two others ask for it.',
+      'worker-m holds it for another 25 s, and was heard from 5 s ago. worker-n and two others ask for it.',
     )
   })
 
-  it('is no longer wanted by those who have had it since they were refused', () => {
-    const refused = entry('03:10:00', { event: 'lease_refused', holder: 'worker-n' })
-    const granted = leaseEvent('03:11:00', 'lease_granted', '41', 'worker-n')
-    assert.match(verdict({ ...LATE, history: [refused] }), /worker-n asks for it\.$/)
-    assert.equal(verdict({ ...LATE, history: [granted, refused] }), 'worker-m owns it.')
+  it('is not awaited by those who were refused', () => {
+    const history = [entry('03:12:30', { event: 'lease_refused', holder: 'worker-n' })]
+    assert.equal(verdict({ ...LATE, history }), HOLDS)
+    assert.deepEqual(advice({ ...LATE, history }), ['Nothing. Nobody waits.'])
+    const asking = [{ holder: 'worker-n', since: iso('03:12:39') }]
+    const waits = diagnose({ ...LATE, history, asking }).lanes.at(-1)?.spans[0]
+    assert.equal(waits?.from, clock('03:12:39'), 'an earlier refusal is no part of a wait')
   })
 
   it('that is over leaves the scope to the next who asks', () => {
@@ -181,93 +165,6 @@ describe('an unknown outcome', () => {
     assert.deepEqual(advice(SETTLING), [
       'Nothing. The API gets another 2 s to finish what it may have received. Then worker-q writes.',
     ])
-  })
-})
-
-describe('refused writes', () => {
-  it('that came too late show the fence at work', () => {
-    assert.equal(
-      verdict(LATE),
-      'worker-m owns it, and has written recently. worker-k did not notice that it had lost the scope; its four late writes were refused.',
-    )
-    assert.deepEqual(advice(LATE), [
-      'Nothing. The fence did its work. If it happens often, give worker-k a longer lease, or find out what pauses it.',
-    ])
-    assert.deepEqual(events(diagnose(LATE)).slice(0, 1), [
-      '03:07:10 worker-k writes late and is refused, 4 times since 03:01 UTC; 42 had taken over at 02:52 UTC',
-    ])
-  })
-
-  it('that were forwarded in observe mode are not reported as fenced', () => {
-    const history = LATE.history.map((one) =>
-      one.event === 'stale_write' ? { ...one, result: 'observed' } : one,
-    )
-    assert.match(
-      verdict({ ...LATE, history }),
-      /its four late writes were forwarded, but would be refused in enforce mode\.$/,
-    )
-    assert.match(advice({ ...LATE, history }).join(), /^Check this scope's data in the API\./)
-  })
-
-  it('for another reason come with the remedy', () => {
-    const told = (noted: Partial<HistoryEntry>) => {
-      const history = [
-        { ...entry('03:10:00', { event: 'write_refused', remote: '10.1.4.9' }), ...noted },
-      ]
-      return [verdict({ ...LATE, history }), ...advice({ ...LATE, history })]
-    }
-    assert.deepEqual(told({ result: 'missing' }), [
-      'worker-m owns it. 10.1.4.9 wrote without a token, 2 min 40 s ago; that was refused.',
-      'Make 10.1.4.9 send its token. Each write needs the whole token of its lock or lease.',
-    ])
-    assert.match(
-      told({ event: 'unissued_write', token: '99' }).join(),
-      /Make 10\.1\.4\.9 take a lease on this scope/,
-    )
-    assert.match(
-      told({ event: 'unissued_write', result: 'observed' }).join(),
-      /not issued for this scope, .* forwarded, but would be refused in enforce mode/,
-    )
-    assert.match(
-      told({ result: 'constructor' }).join(),
-      /10\.1\.4\.9 wrote \(constructor\), .* was refused/,
-    )
-  })
-
-  it('are perhaps those of the right owner, if tokens come from elsewhere', () => {
-    const invented = entry('03:10:00', {
-      event: 'takeover',
-      token: '9999',
-      mark: '42',
-      remote: '10.1.4.7',
-    })
-    const late = entry('03:12:00', {
-      event: 'stale_write',
-      until: '03:12:39',
-      count: 900,
-      token: '42',
-      mark: '9999',
-      remote: '10.1.4.9',
-    })
-    const owned = entry('01:00:00', { event: 'takeover', token: '42', remote: '10.1.4.9' })
-    const view = { ...IDLE, mark: '9999', raisedAt: iso('03:10'), history: [late, invented, owned] }
-    assert.deepEqual(advice(view), [
-      'If 10.1.4.9 is an old owner, stop it. It keeps writing, although each response says that the scope has a newer owner.',
-      'If it is the right one, give it a token above 9999. A client has written with that token. If your lock service now counts lower, raise the generation of the tokens.',
-    ])
-    assert.match(
-      advice({ ...view, raisedBy: { holder: 'worker-b' } }).join(),
-      /^Stop 10\.1\.4\.9\./,
-    )
-  })
-
-  it('of an owner that is new point to a lock service that counts from lower numbers again', () => {
-    const late = staleWrite('03:10:00', '3', '42')
-    const view = { ...IDLE, history: [late] }
-    assert.match(
-      advice(view).join(),
-      /If 10\.1\.4\.9 is a new owner, raise the generation of the tokens\./,
-    )
   })
 })
 
@@ -296,15 +193,12 @@ describe('a manual override', () => {
       by: 'alice',
     })
     const view = { ...overrides, history: [raised] }
-    assert.equal(
-      verdict(view),
-      'alice raised its mark to 8 at 03:10 UTC (2 min 40 s ago). Nobody has taken the scope over since.',
-    )
-    assert.deepEqual(events(diagnose(view)), ['03:10:00 alice raises the mark to 8'])
+    assert.equal(diagnose(view).mark, 'mark 8, raised 2 min 40 s ago by alice')
+    assert.equal(verdict(view), 'Nobody has taken the scope over since its mark was set.')
     const late = staleWrite('03:11:00', '7', '8')
     assert.match(
-      events(diagnose({ ...view, history: [late, raised] }))[0] ?? '',
-      /is refused; the mark had been set to 8$/,
+      advice({ ...view, history: [late, raised] }).join(),
+      /^Give 10\.1\.4\.9 a newer token/,
     )
   })
 
@@ -321,14 +215,7 @@ describe('a manual override', () => {
       leaseEvent('01:10:04', 'lease_granted', '7', 'worker-x'),
     ]
     const view = { ...overrides, history }
-    assert.equal(
-      verdict(view),
-      'alice ended the lease of worker-x at 03:10 UTC (2 min 40 s ago). Nobody has taken the scope over since.',
-    )
-    assert.deepEqual(events(diagnose(view)), [
-      '03:10:00 alice ends the lease of worker-x',
-      '01:10:04 worker-x is the first owner, with 7',
-    ])
+    assert.match(verdict(view), /^Nobody has taken the scope over/)
     assert.deepEqual(notes(diagnose(view)), ['worker-x 7: owner until 03:10'])
   })
 })
@@ -336,7 +223,7 @@ describe('a manual override', () => {
 describe('a scope', () => {
   it('without a history has an owner all the same', () => {
     assert.equal(verdict({ ...BLOCKED_WITHOUT_LEASES, history: [] }), WAITS_FOR_WRITE)
-    assert.equal(verdict(IDLE), 'token 42 owns it.')
+    assert.equal(verdict(IDLE), 'Its owner is not known.')
   })
 
   it('tells workers of one name apart by their tokens', () => {

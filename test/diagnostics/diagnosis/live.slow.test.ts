@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { diagnosisOf } from '../../../src/diagnostics/diagnosis/diagnosis.ts'
+import { historyLinesOf } from '../../../src/diagnostics/diagnosis/history-lines.ts'
 import { situationOf } from '../../../src/diagnostics/diagnosis/situation.ts'
+import { urgencyOf } from '../../../src/diagnostics/diagnosis/urgency.ts'
 import type { Overview, ScopeView } from '../../../src/diagnostics/views.ts'
 import { assertCommand, stop } from '../../cli/operator.ts'
 import { acquire, acquireBytes, leased, release } from '../../core/lease/asks.ts'
@@ -89,35 +91,44 @@ test('the suggested remedies end the alarm, and show reports them', async (t) =>
   await stop(before)
   await assertCommand(before, 'reset --yes /jobs/17 44', 0, /is 44 now/)
   const proxy = await startProgram(t, url, { folder, settings: { token: { max: '1000' } } })
-  await assertCommand(proxy, 'show /jobs/17', 0, /lowered its mark from 1700000000 to 44/)
+  await assertCommand(
+    proxy,
+    'show /jobs/17',
+    0,
+    /mark 44, lowered [^]*reset_by_hand +44 +1700000000/,
+  )
   for (const token of [44, TIMESTAMP]) await write(proxy.port, token)
-  const { title, verdict } = await look(proxy)
+  const { title, verdict, advice } = await look(proxy)
   assert.equal(title, 'All is well.')
-  assert.match(verdict, /owns it, and has written recently\. .* with a token above token\.max/)
+  assert.match(verdict, /owns it, and has written recently/)
+  assert.match(advice, /token\.max/)
 })
 
-test('stale writes from four addresses name all four', async (t) => {
+test('stale writes from four addresses are all listed', async (t) => {
   const proxy = await start(t, { trustedProxies: ['127.0.0.1'] })
   await write(proxy.port, 42)
   const addresses = [1, 2, 3, 4].map((n) => `192.0.2.${n}`)
   for (const address of [...addresses, ...addresses])
     await write(proxy.port, 41, { headers: { 'X-Forwarded-For': address } })
-  const { late, verdict, groups } = await look(proxy)
-  assert.deepEqual(late[0]?.senders.toSorted(), addresses)
-  assert.match(verdict, /and three others .* eight late writes/)
+  const { view, groups } = await look(proxy)
+  const stale = historyLinesOf(view.history).filter(({ event }) => event === 'stale_write ×2')
+  assert.deepEqual(stale.map(({ who }) => who).toSorted(), addresses)
   assert.match(groups[0]?.scopes[0]?.text ?? '', /and three others, 8 times/)
 })
 
-test('a request for the lease is seen if it has the name of the holder, has left, or is long ago', async (t) => {
+test('a silent holder needs attention while others are refused its lease, although nobody waits', async (t) => {
   const proxy = await start(t, { leases: {} })
-  await leased(proxy.port, { ...SCOPE, ttl: '1m' })
-  assert.match((await look(proxy, 40_000)).verdict, /Nobody else asks/)
+  await leased(proxy.port, { ...SCOPE, ttl: '1h' })
+  const later = async (ms: number) => {
+    const situation = await look(proxy, ms)
+    return [urgencyOf(situation), situation.waiting.length, situation.advice.includes('Nothing.')]
+  }
+  assert.deepEqual(await later(3 * MINUTE), ['none', 0, true])
   await acquire(proxy.port, SCOPE)
-  assert.match((await look(proxy, 40_000)).verdict, /\(another request\) asks for it/)
+  assert.deepEqual(await later(3 * MINUTE), ['waiting', 0, false])
   await giveUp(t, proxy, acquireBytes({ ...SCOPE, holder: 'cron', wait: '20s' }), '1')
-  const { verdict, advice } = await look(proxy, 20 * MINUTE)
-  assert.match(verdict, /cron asked for it 20 min ago/)
-  assert.doesNotMatch(advice, /Nobody else/)
+  assert.deepEqual(await later(20 * MINUTE), ['none', 0, true])
+  assert.ok((await look(proxy)).view.history.some(({ result }) => result === 'left'))
   assert.equal(await proxy.metric('fencing_abandoned_waits_total'), 0)
 })
 

@@ -28,10 +28,9 @@ const lines = (overview: Overview) => {
   return [title, text, ...problems.map((problem) => problem.title), ...scopes]
 }
 
-const HEALTHY = `5,000 writes have passed the fence since ${zonedTime(NOW - 3_600_000, NOW)}. 1,204 scopes have a mark.`
+const HEALTHY = `5,000 writes have passed the fence since ${zonedTime(NOW - 3_600_000, NOW)}.`
 
-const ALLOWED =
-  "they wait for older writes or for a silent holder's lease. The wait is long, but the settings allow it, and it ends by itself."
+const ALLOWED = "they wait for older writes or for a silent holder's lease."
 
 describe('the first thing to read', () => {
   it('is the long waits, and then the short ones', () => {
@@ -40,6 +39,7 @@ describe('the first thing to read', () => {
       `In /jobs/204 and /jobs/17, ${ALLOWED}`,
       'Long waits',
       '  /jobs/17: worker-c has waited for 4 min 34 s',
+      'Silent holders',
       '  /jobs/204: worker-x has been silent for 2 h',
       'Continues automatically',
       '  /jobs/202: worker-q, in 2 s',
@@ -105,7 +105,7 @@ describe('the first thing to read', () => {
   it('is a failure of the fence itself, if there is one', () => {
     const trouble = 'the store cannot commit: the disk is full'
     assert.deepEqual(lines({ ...INCIDENT, trouble }).slice(0, 3), [
-      'Something is wrong with the fence.',
+      'The store cannot be used.',
       'The store cannot commit: the disk is full.',
       'New owners wait in two scopes.',
     ])
@@ -140,7 +140,7 @@ describe('the first thing to read', () => {
     }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [slow] }), [
       'Writes in one scope have no response yet.',
-      'The API has been silent for over 30 s in /jobs/17. Nobody has to wait for that.',
+      'The API has been silent for over 30 s in /jobs/17.',
       'No response yet',
       '  /jobs/17: worker-b, for 6 min 20 s',
     ])
@@ -158,9 +158,9 @@ describe('the first thing to read', () => {
       'Late writes let through',
       '  /jobs/88: 10.1.4.9, at 03:01',
       'Other writes refused',
-      '  /jobs/88: 10.1.4.9, without a token; 10.1.4.9, with a malformed token',
+      '  /jobs/88: 10.1.4.9, no token; 10.1.4.9, malformed token',
       'Other writes that would be refused',
-      '  /jobs/88: 10.1.4.9, with a token that was not issued for this scope',
+      '  /jobs/88: 10.1.4.9, token not issued',
     ])
   })
 
@@ -183,7 +183,7 @@ describe('the first thing to read', () => {
     }
     assert.deepEqual(lines({ ...CALM, leases: false, recent: [], busy: [closed] }), [
       'Nobody can write to one scope.',
-      'In /jobs/5, an operator has locked out the last owner, which still uses its old token. There is no new owner yet.',
+      'In /jobs/5, an operator has locked out the last owner, and there is no new one yet.',
       'Locked out manually',
       '  /jobs/5: 10.1.4.9 still uses an old token',
     ])

@@ -1,0 +1,138 @@
+/** Finds out why a scope's writes were refused, or would have been, and takes the remedies from their table. */
+import { groupBy, sumBy } from '../../base/lists.ts'
+import { parseToken } from '../../base/token.ts'
+import { nameReason, nameRequest } from '../findings/wording.ts'
+import type { HistoryEntry } from '../history/history.ts'
+import { firstRemedy, type Advice } from '../remedies/advice.ts'
+import { remedyFor, type Context } from '../remedies/remedies.ts'
+import type { ScopeView } from '../views.ts'
+import { HOUR, MINUTE, countOf, plainText, readable } from '../words.ts'
+import { causeOf, isOverlapped, wasLetThrough, wouldBeRefused } from './entries.ts'
+import { isOutlier } from './high-mark.ts'
+import { sendersOf } from './owners.ts'
+import { isUnowned, type Situation } from './situation.ts'
+import { gaps } from './verdict.ts'
+
+/** Advice on the writes of the last hour, as one list for each cause. */
+export function adviseOnWrites(situation: Situation, overview: Context['overview']): Advice[][] {
+  const { view, now, highMark } = situation
+  const remedy: Remedy = (cause, entries) =>
+    remedyFor(cause, { ...contextOf(entries), scope: view.scope, overview })
+  const recent = view.history.filter(({ until }) => now - Date.parse(until) < HOUR)
+  const stale = recent.filter(({ event }) => event === 'stale_write')
+  // Under a mark that is too high, stale writes are not late.
+  const forwarded = highMark === undefined ? stale.filter(wasLetThrough) : []
+  const landedLate = [...forwarded, ...recent.filter(isOverlapped)]
+  return [
+    onStaleWrites(situation, stale, remedy),
+    landedLate.length === 0 ? [] : remedy('landed_late', landedLate),
+    onTimeouts(recent),
+    ...mistakesIn(recent.filter((entry) => !isMeantToPass(entry, overview))).map(
+      ({ cause, entries }) => firstRemedy(remedy(cause, entries)),
+    ),
+  ]
+}
+
+type Remedy = (cause: string, entries: readonly HistoryEntry[]) => Advice[]
+
+function contextOf(entries: readonly HistoryEntry[]): Context {
+  const { route, method, path } = entries[0] ?? {}
+  const request =
+    method === undefined || path === undefined ? undefined : nameRequest({ method, path })
+  return { who: sendersOf(entries), request, route }
+}
+
+/** Says in plain sentences who has tried to write to a scope that has no mark, and what they should change. */
+export function describeUnowned(
+  known: Pick<ScopeView, 'history' | 'trouble'>,
+  overview: Context['overview'],
+): string[] {
+  const sentences = mistakesIn(known.history).flatMap(({ cause, entries }) => {
+    const [newest] = entries
+    const count = sumBy(entries, (entry) => entry.count)
+    const writes = `${countOf(count, 'write')} of ${sendersOf(entries)}`
+    // A write that passed may be meant to, and this text has no room to say so.
+    if (wasLetThrough(newest)) return [`${writes} ${wouldBeRefused(newest)}: ${nameReason(cause)}.`]
+    const steps = remedyFor(cause, { ...contextOf(entries), overview })
+    const step = steps.find(({ command }) => command === undefined)
+    return [
+      `${writes} ${count === 1 ? 'was' : 'were'} refused: ${nameReason(cause)}.`,
+      ...(step === undefined ? [] : [step.what]),
+    ]
+  })
+  return [...sentences, ...gaps(known).map(plainText)]
+}
+
+/** These causes are in the store, the API or the network. The findings say whether they last. */
+const NO_MISTAKES = new Set(['busy', 'unavailable', 'unreachable', 'incomplete'])
+
+const MAX_CAUSES = 6
+
+/** Groups the entries that show a mistake of their client by cause, and by whether they were forwarded. */
+function mistakesIn(history: readonly HistoryEntry[]) {
+  return groupBy(history, (entry) => `${causeOf(entry)} ${wasLetThrough(entry)}`)
+    .flatMap((entries) => {
+      const cause = causeOf(entries[0])
+      return cause === undefined || NO_MISTAKES.has(cause) ? [] : [{ cause, entries }]
+    })
+    .slice(0, MAX_CAUSES)
+}
+
+/** Whether a setting such as `missingToken: pass` has let these writes through. */
+function isMeantToPass(
+  { event, route, result }: HistoryEntry,
+  overview: Context['overview'],
+): boolean {
+  const rows = overview?.routes?.find((one) => one.route === route)?.refusals ?? []
+  return (
+    event === 'write_passed' &&
+    rows.some(({ reason, handling }) => reason === result && handling === 'passed')
+  )
+}
+
+/** This many refusals in an hour suggest a client that ignores them. */
+const MANY = 20
+
+function onStaleWrites(
+  situation: Situation,
+  stale: readonly HistoryEntry[],
+  remedy: Remedy,
+): Advice[] {
+  const { view, settings, late, highMark, now } = situation
+  // With leases, the next request for one gets a token above the mark.
+  const isExternal = settings.leases !== true && view.raisedBy?.holder === undefined
+  const isFarBelow = ({ token = '' }: HistoryEntry) =>
+    isOutlier(parseToken(view.mark), parseToken(token))
+  if (highMark !== undefined || (isExternal && stale.some(isFarBelow)))
+    return remedy('mark_too_high', stale)
+  if (isExternal && stale.length > 0 && isUnowned(situation, view.mark)) {
+    return [
+      {
+        what: `Give ${sendersOf(stale)} a newer token.`,
+        why: `Tokens below ${readable(view.mark)} are stale. If your lock service issues lower ones, raise their generation.`,
+      },
+    ]
+  }
+  const refused = late.filter(({ passed }) => !passed)
+  const persistent = refused.findLast(({ count, until }) => count >= MANY && now - until < MINUTE)
+  if (persistent !== undefined)
+    return remedy(
+      'stale',
+      stale.filter(({ token }) => token === persistent.owner.token),
+    )
+  const why = 'The fence did its work: it kept stale writes from the API.'
+  return refused.length === 0 ? [] : [{ what: 'Nothing.', why, isNothing: true }]
+}
+
+function onTimeouts(recent: readonly HistoryEntry[]): Advice[] {
+  const timedOut = recent.filter(
+    ({ event, result }) => event === 'outcome_unknown' && result === 'timeout',
+  )
+  if (timedOut.length === 0) return []
+  return [
+    {
+      what: `Check what became of the writes of ${sendersOf(timedOut)} that timed out.`,
+      why: "The API may apply a write after its timeout, even after a newer owner's write.",
+    },
+  ]
+}
