@@ -5,10 +5,12 @@ import type { Overview } from '../views.ts'
 import { groupScopes, type Group } from '../diagnosis/summary.ts'
 import { describeStatus } from '../status/status.ts'
 import { readable, zoneAt } from '../words.ts'
+import { Place } from './advice.tsx'
 import { follow, type Responses } from './live.ts'
 import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
-import { Deployment, Statements } from './status.tsx'
+import { Sign } from './sign.tsx'
+import { Deployment, Detail, Statements } from './status.tsx'
 import { second } from './time.ts'
 
 /** The scope in the URL fragment, which makes scopes linkable. */
@@ -67,13 +69,14 @@ function Page() {
   useEffect(() => {
     document.title = title === undefined ? 'fencing-proxy' : `${title} fencing-proxy`
   }, [title])
+  const state = lost === undefined ? status?.headline.severity : 'unknown'
   const name = chosen ?? responses?.name
   const deployment = status && <Deployment status={status} />
   // What the reader has asked for, or what the headline speaks of, comes first.
   const isAboutScopes = chosen !== undefined || 'scopes' in (responses?.overview.findings[0] ?? {})
 
   return (
-    <>
+    <Place.Provider value={responses?.overview.launch?.storeFlags ?? []}>
       <header class="top">
         <p>
           <b>fencing-proxy</b>
@@ -84,15 +87,21 @@ function Page() {
       </header>
       <main class={lost === undefined ? undefined : 'old'}>
         <section class="state">
-          <div role="status">
-            <h1>{title}</h1>
+          <div class={`headline ${state ?? ''}`}>
+            {state !== undefined && <Sign state={state} />}
+            <div>
+              <div role="status">
+                <h1>{title}</h1>
+              </div>
+              <p>
+                {lost === undefined
+                  ? status?.headline.text
+                  : lost ||
+                    'The proxy may have stopped, or the connection is lost. This page reconnects automatically.'}
+              </p>
+              {lost === undefined && <Detail text={status?.headline.detail} />}
+            </div>
           </div>
-          <p>
-            {lost === undefined
-              ? status?.headline.text
-              : lost ||
-                'The proxy may have stopped, or the connection is lost. This page reconnects automatically.'}
-          </p>
           {lost === undefined && status && <Statements statements={status.problems} />}
         </section>
         {!isAboutScopes && deployment}
@@ -118,7 +127,7 @@ function Page() {
         </article>
         {isAboutScopes && deployment}
       </main>
-    </>
+    </Place.Provider>
   )
 }
 

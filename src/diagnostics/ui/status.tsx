@@ -3,13 +3,32 @@ import type { RouteLines } from '../status/table.ts'
 import type { Statement, Status } from '../status/status.ts'
 import { AdviceList } from './advice.tsx'
 import { Names } from './names.tsx'
+import { Sign } from './sign.tsx'
+import { Table } from './table.tsx'
 
 export function Statements({ statements }: { statements: readonly Statement[] }) {
-  return statements.map(({ title, text }) => (
-    <p key={title + text} class="finding">
-      <b>{title}</b> {text}
-    </p>
+  return statements.map(({ severity, title, text, detail }, i) => (
+    <div key={i} class="finding">
+      <Sign state={severity} />
+      <div>
+        <p>
+          <b>{title}</b> {text}
+        </p>
+        <Detail text={detail} />
+      </div>
+    </div>
   ))
+}
+
+/** What only `status --verbose` prints. */
+export function Detail({ text }: { text: string | undefined }) {
+  if (text === undefined) return null
+  return (
+    <details>
+      <summary>More</summary>
+      <p>{text}</p>
+    </details>
+  )
 }
 
 export function Deployment({ status }: { status: Status }) {
@@ -37,7 +56,9 @@ export function Deployment({ status }: { status: Status }) {
           {notes.map((note) => (
             <details key={note.title.replace(/^[\d,]+/, '')}>
               <summary>{note.title}</summary>
-              <p>{note.text}</p>
+              <p>
+                {note.text} {note.detail}
+              </p>
               {note.advice.length > 0 && <AdviceList advice={note.advice} />}
             </details>
           ))}
@@ -55,33 +76,20 @@ function Route({ route: { name, mode, text, rows } }: { route: RouteLines }) {
         <span class="say">{text}</span>
       </p>
       {rows.length > 0 && (
-        <div class="rows" tabIndex={0} role="group" aria-label={`Refusals of ${name}`}>
-          <table>
-            <thead>
-              <tr>
-                {COLUMNS.map((title) => (
-                  <th key={title} scope="col">
-                    {title}
-                  </th>
-                ))}
+        <Table label={`Refusals of ${name}`} columns={COLUMNS}>
+          {rows.map(
+            ({ count, handling, isRefused, reason, request, sender, userAgent, last }, i) => (
+              <tr key={i}>
+                <td>{count}</td>
+                <td class={isRefused ? 'refused' : undefined}>{handling}</td>
+                <td>{reason}</td>
+                <td class="name">{request}</td>
+                <td class="name">{userAgent === '' ? sender : `${sender} (${userAgent})`}</td>
+                <td>{last}</td>
               </tr>
-            </thead>
-            <tbody>
-              {rows.map(
-                ({ count, handling, isRefused, reason, request, sender, userAgent, last }, i) => (
-                  <tr key={i}>
-                    <td>{count}</td>
-                    <td class={isRefused ? 'refused' : undefined}>{handling}</td>
-                    <td>{reason}</td>
-                    <td class="name">{request}</td>
-                    <td class="name">{userAgent === '' ? sender : `${sender} (${userAgent})`}</td>
-                    <td>{last}</td>
-                  </tr>
-                ),
-              )}
-            </tbody>
-          </table>
-        </div>
+            ),
+          )}
+        </Table>
       )}
     </div>
   )

@@ -116,8 +116,27 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
       {},
       { overview: concluded({ ...CALM, trouble: 'it hangs' }), scopes: [] },
     )
-    await page.getByRole('heading', { name: 'Something is wrong with the fence.' }).waitFor()
+    await page.getByRole('heading', { name: 'The store cannot be used.' }).waitFor()
     await page.getByText('The store does not respond.').waitFor()
+  })
+
+  test('tells its states apart by more than colour, and has no axe violations in any', async (t) => {
+    const { page, said } = await open(t)
+    const shapes = new Set<string | null>()
+    for (const [label, overview] of [
+      ['Healthy', CALM],
+      ['Warning', INCIDENT],
+      ['Needs action', concluded({ ...INCIDENT, trouble: 'it hangs' })],
+    ] as const) {
+      said.overview = overview
+      const sign = page.locator('.headline').getByRole('img', { name: label })
+      shapes.add(await sign.locator('path').first().getAttribute('d'))
+      for (const colorScheme of ['light', 'dark'] as const) {
+        await page.emulateMedia({ colorScheme })
+        assert.deepEqual(await barriers(page), [], `${label}, ${colorScheme}`)
+      }
+    }
+    assert.equal(shapes.size, 3)
   })
 
   test('has no axe violations, in light, in the dark, and on a phone', async (t) => {
