@@ -25,6 +25,7 @@ export function showDiagnosis(
 ): string {
   const section = (title: string, body: string) =>
     body === '' ? '' : `\n${paragraph([{ text: title, is: 'strong' }], screen)}${body}`
+  const brief = statements.map((statement) => ({ ...statement, detail: undefined }))
   return [
     paragraph([{ text: view.scope, is: 'strong' }, `  ${diagnosis.mark}`], screen),
     '\n',
@@ -33,7 +34,7 @@ export function showDiagnosis(
     section('Waits for older writes', writeTable(view, view.waits, screen, now)),
     section('Waits for the lease', askingTable(view, screen, now)),
     section('What happened', historyList(view, commandOf, screen, now)),
-    section('Status of the proxy', showStatements(statements, screen, INDENT)),
+    section('Status of the proxy', showStatements(brief, screen, INDENT)),
     section('What to do', showAdvice(advice, commandOf, screen)),
   ].join('')
 }

@@ -111,8 +111,8 @@ describe('the first thing to read', () => {
     ])
     const replicas = [{ address: '10.0.0.8:8080', trouble: 'does not respond' }]
     assert.deepEqual(lines({ ...CALM, replicas }).slice(0, 2), [
-      'A replica has not reported.',
-      'The replica 10.0.0.8:8080 does not respond. Its writes are missing here.',
+      'The writes of a replica are missing here.',
+      'The replica 10.0.0.8:8080 does not respond.',
     ])
   })
 
