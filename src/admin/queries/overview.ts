@@ -15,7 +15,7 @@ import { highMarkOf, suspectsIn } from '../../diagnostics/diagnosis/high-mark.ts
 import { conclude } from '../../diagnostics/findings/conclude.ts'
 import type { Evidence, ReplicaReport } from '../../diagnostics/findings/evidence.ts'
 import { listDeclaredNames } from '../../diagnostics/findings/topics/names.ts'
-import { createRouteTable } from '../../diagnostics/findings/route-table.ts'
+import { countRefused, createRouteTable } from '../../diagnostics/findings/route-table.ts'
 import { failuresIn } from '../../diagnostics/findings/topics/sources.ts'
 import { classifyStale, isUndoneBy } from '../../diagnostics/findings/wrong-marks.ts'
 import { askAll, type PeerClient } from '../peers/client.ts'
@@ -127,6 +127,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     findings: conclude(evidence),
     routes: createRouteTable(evidence),
     names: listDeclaredNames(evidence),
+    refused: countRefused(evidence),
     launch: invocation && describeLaunch(invocation, config),
   }
 }

@@ -11,7 +11,7 @@ import { judgeTimes, judgeUnreachable } from './topics/api.ts'
 import { judgeInvalid, judgeLeaseRefusals, judgeProxies } from './topics/clients.ts'
 import { judgeEnforcement } from './topics/enforcing.ts'
 import { judgeBelowFloor, judgeLostMarks } from './topics/marks.ts'
-import { judgeNames } from './topics/names.ts'
+import { judgeFailingNames, judgeNames } from './topics/names.ts'
 import { judgeRefusals } from './topics/refusals.ts'
 import { judgeScopes } from './topics/scopes.ts'
 import { judgeConditions, judgeReplicaSettings, judgeSources } from './topics/sources.ts'
@@ -26,6 +26,7 @@ const RULES: readonly ((evidence: Evidence) => Iterable<Finding>)[] = [
   judgeUnreachable,
   judgeTimes,
   judgeRecentWrites,
+  judgeFailingNames,
   judgeRefusals,
   judgeInvalid,
   judgeLeaseRefusals,

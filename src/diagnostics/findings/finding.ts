@@ -120,7 +120,10 @@ interface FailedWrites extends Failed {
   readonly reasons?: readonly { readonly reason: string; readonly count: number }[] | undefined
   /** There are several replicas, and all these writes came to the responding one. */
   readonly isLocal?: boolean | undefined
-  /** Their route works, and only the writes under this declared name do not. */
+  /**
+   * Their route works, and only the writes under this declared name do not. Commands up to 0.4.0 ignore this field, so
+   * `route` and `routes` then say the same: `/** under the name backup`.
+   */
   readonly name?: string | undefined
 }
 

@@ -1,5 +1,7 @@
-/** Merges the records of all replicas into the table of routes. Pure. */
-import { groupBy, maxBy, sumBy } from '../../base/lists.ts'
+/** Merges the records of all replicas into the table of routes, and the count of lost work. Pure. */
+import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
+import { LeasableScopes } from '../../core/routing/leasable.ts'
+import { MAX_REFUSED_NAMES, refusedOf } from '../records/refused.ts'
 import { modeOfOtherRoutes } from '../records/route-record.ts'
 import { routeKey, shapeOf } from '../records/refusal-table.ts'
 import {
@@ -10,7 +12,8 @@ import {
   type RouteRecord,
   type RefusalGroup,
 } from '../records/types.ts'
-import { isoTime, routeRecords, showExample, type Recorded } from './evidence.ts'
+import type { RefusedRequests } from '../views.ts'
+import { isoTime, isRecent, routeRecords, showExample, type Recorded } from './evidence.ts'
 import type { RefusalView, RouteView } from './finding.ts'
 
 /** Routes without a write are listed only until the table has this many. */
@@ -54,6 +57,21 @@ export function createRouteTable(evidence: Recorded): RouteView[] {
       ...view,
       declare: view.mode === 'pass' ? undefined : declared.get(view.route),
     }))
+}
+
+/** A name is left out once a route allows it. */
+export function countRefused({ reports, routes, now }: Recorded): RefusedRequests {
+  const all = reports.map(({ records }) => refusedOf(records))
+  const periods = all.flatMap((one) => one.periods).filter(({ until }) => isRecent(until, now))
+  const scopes = new LeasableScopes(() => routes)
+  const names = unique(all.flatMap((one) => one.names.map(([name]) => name)))
+  return {
+    writes: sumBy(periods, ({ writes }) => writes),
+    leases: sumBy(periods, ({ leases }) => leases),
+    names: names
+      .filter((name) => !scopes.someRouteOf(name, () => true))
+      .slice(0, MAX_REFUSED_NAMES),
+  }
 }
 
 function keyOf(route: string, mode: Mode): string {
@@ -114,9 +132,9 @@ function groupKey({
   reason,
   handling,
   rest,
-  example: { method, path, sender, userAgent },
+  example: { method, path, sender, userAgent, name },
 }: Listed): string {
-  const what = rest === undefined ? [method, shapeOf(path), userAgent] : []
+  const what = rest === undefined ? [method, shapeOf(path), userAgent, name] : []
   return JSON.stringify([reason, handling, rest, rest === 'senders' ? '' : sender, what])
 }
 
@@ -129,6 +147,7 @@ function mergeGroups(groups: readonly [Listed, ...Listed[]]): RefusalView {
     path: shapeOf(example.path),
     sender: example.sender,
     userAgent: example.userAgent,
+    ...(example.name !== undefined && { name: example.name }),
     isRest: rest !== undefined,
     count: sumBy(groups, ({ count }) => count),
     since: isoTime(maxBy(groups, ({ since }) => -since).since),

@@ -25,7 +25,6 @@ export function adapt(records: Evidence, earlier: Earlier, settings: RecordSetti
   if (hasNewDigest || hasNewClients || hasNewLeases) {
     records.leases.refusals = undefined
     records.leases.senders = []
-    records.leases.name = undefined
   }
   for (const record of records.routes) {
     const [mode, digest] = [settings.modeOf(record), settings.digestOf(record)]

@@ -6,14 +6,7 @@ import type { Client } from '../../base/sender.ts'
 import { ownCopy } from '../../base/text.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
 import type { Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
-import {
-  boundedName,
-  Examples,
-  shorten,
-  withOwnTexts,
-  type Describe,
-  type RecordedWrite,
-} from './examples.ts'
+import { Examples, shorten, withOwnTexts, type Describe, type RecordedWrite } from './examples.ts'
 import { InvalidRequests } from './invalid.ts'
 import { LastSeen } from './last-seen.ts'
 import { adapt } from './adapt.ts'
@@ -227,7 +220,6 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   /** The client or the settings are at fault. `name` is the scope that it asked for, if no route allows that. */
   recordRefusedLeaseRequest(reason: string, { client, remote }: Client, name?: string): void {
     const leases = this.#leases
-    leases.name = name && boundedName(name)
     leases.refusals = extendStreak(leases.refusals, reason, this.#now())
     if (leases.senders.length === 0) leases.sendersSince = this.#now()
     leases.senders = firstSenders([...leases.senders, client ?? remote])
@@ -293,13 +285,12 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.belowFloor.restore(earlier.belowFloor ?? [])
     if (earlier.invalid !== undefined) this.#invalid.restore(earlier.invalid)
     if (this.#leases.lastValidAt === 0) {
-      const { refusals, senders, sendersSince, name } = this.#leases
+      const { refusals, senders, sendersSince } = this.#leases
       this.#leases = {
         lastValidAt: earlier.leases.lastValidAt,
         refusals: continueStreak(earlier.leases.refusals, refusals, false),
         senders: firstSenders([...earlier.leases.senders, ...senders]),
         sendersSince: earlier.leases.sendersSince ?? earlier.leases.refusals?.since ?? sendersSince,
-        name: refusals === undefined ? earlier.leases.name : name,
       }
     }
     // The earlier groups come first, because a full table keeps its oldest groups.
@@ -342,8 +333,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       this.#recent.compact(recentOf(record))
       if (record.mode === undefined && now - record.until > NIGHTLY_MS) this.#routes.retire(record)
     }
-    if ((this.#leases.sendersSince ?? now) < keptSince)
-      this.#leases = { ...this.#leases, senders: [], name: undefined }
+    if ((this.#leases.sendersSince ?? now) < keptSince) this.#leases.senders = []
     if ((this.#lostMarks?.at ?? now) < keptSince) this.#lostMarks = undefined
   }
 

@@ -169,8 +169,6 @@ export const leaseRecord = z.object({
   senders: z.array(text),
   /** When the first of these was recorded. Absent in the records of 0.3.0. */
   sendersSince: time.optional(),
-  /** The name that the last of them asked for, if no route allows it. */
-  name: text.optional(),
 })
 
 export const invalidGroup = z.object({

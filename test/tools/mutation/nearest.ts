@@ -276,8 +276,14 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'diagnostics/findings/streaks',
     'diagnostics/findings/proxies',
   ],
-  'src/diagnostics/findings/topics/names.ts': ['diagnostics/findings/names'],
-  'src/diagnostics/findings/route-table.ts': ['diagnostics/findings/route-table'],
+  'src/diagnostics/findings/topics/names.ts': [
+    'diagnostics/findings/names',
+    'diagnostics/findings/failing-names',
+  ],
+  'src/diagnostics/findings/route-table.ts': [
+    'diagnostics/findings/route-table',
+    'diagnostics/findings/lost-work',
+  ],
   'src/diagnostics/findings/evidence.ts': ['diagnostics/findings/refusals', ...RECENT_WRITES_TESTS],
 
   'src/diagnostics/records/recorder.ts': RECORDER_TESTS,
@@ -321,6 +327,15 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'diagnostics/records/retention',
   ],
   'src/diagnostics/records/names.ts': ['diagnostics/records/names', 'diagnostics/findings/names'],
+  'src/diagnostics/records/recent-names.ts': [
+    'diagnostics/records/recent-names',
+    'diagnostics/findings/failing-names',
+  ],
+  'src/diagnostics/records/refused.ts': [
+    'diagnostics/findings/lost-work',
+    'diagnostics/records/restore',
+  ],
+  'src/diagnostics/client-certificates.ts': ['diagnostics/client-certificates'],
   'src/diagnostics/records/keeper.ts': ['diagnostics/records/keeper'],
   'src/diagnostics/records/stored.ts': [
     'diagnostics/records/restore',

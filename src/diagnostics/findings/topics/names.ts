@@ -1,19 +1,29 @@
-/** The names that writes declare: which are in use, and whether two of them change one URL. Names are untrusted client input. */
+/** The names that writes declare: which are in use, which fail, and whether two of them change one URL. Names are untrusted client input. */
 import { NIGHTLY_MS } from '../../../base/duration.ts'
-import { groupBy, sumBy } from '../../../base/lists.ts'
+import { groupBy, groupsByKey, sumBy, unique } from '../../../base/lists.ts'
 import { declaredScope } from '../../../core/routing/declared.ts'
 import type { Routes } from '../../../core/routing/route.ts'
 import type { CompiledRoute } from '../../../core/routing/scope.ts'
 import { readablePath } from '../../../http/target.ts'
 import { areInConflict, MAX_CONFLICTS, pairOf } from '../../records/names.ts'
-import type { Change, Conflict } from '../../records/types.ts'
+import { hashOf } from '../../records/recent.ts'
+import { WORKED, type Change, type Conflict } from '../../records/types.ts'
 import { resolveExample } from '../../routes/example.ts'
 import { pathNamesResource } from '../../routes/resource-path.ts'
 import type { Overview } from '../../views.ts'
 import { ago, andOthers, readable } from '../../words.ts'
-import { isoTime, type Recorded } from '../evidence.ts'
-import type { Finding, NamedWrite, NamesConflict, NameView } from '../finding.ts'
+import { countedWrites, inOrder, type CountedWrite } from '../counted-writes.ts'
+import { isoTime, routeRecords, writersOf, type Recorded } from '../evidence.ts'
+import type {
+  ApiFailing,
+  Finding,
+  NamedWrite,
+  NamesConflict,
+  NameView,
+  WritesRefused,
+} from '../finding.ts'
 import type { Described } from '../wording.ts'
+import { findTrouble, HANDFUL, judgeRecentWrites, toFinding } from './writes.ts'
 
 /** The most recently used come first, and the count of all others last. Undefined if no route declares scopes. */
 export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | undefined {
@@ -30,6 +40,76 @@ export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | u
     writes: sumBy(ofName, ({ writes }) => writes),
     until: isoTime(ofName[0].until),
   }))
+}
+
+type Failing = ApiFailing | WritesRefused
+
+/** On a route that works, each name is judged by the rule for routes. It is never more than a warning. */
+export function judgeFailingNames(evidence: Recorded): Finding[] {
+  const listed = new Set(evidence.config.routes.flatMap(({ declare = [] }) => declare))
+  const failing = writesByName(evidence).flatMap(({ name, writes }) => {
+    const trouble = findTrouble(writes, evidence)
+    if (trouble === undefined) return []
+    const finding = toFinding({ ...trouble, needsAction: false }, evidence)
+    // A name from a pattern may be used only once, so no success would ever follow an ordinary failure.
+    return finding.count > HANDFUL || listed.has(name) ? { name, finding } : []
+  })
+  if (failing.length === 0) return []
+  const failingRoutes = new Set([...judgeRecentWrites(evidence)].flatMap(routesOf))
+  return failing
+    .filter(({ finding }) => routesOf(finding).some((route) => !failingRoutes.has(route)))
+    .map(({ name, finding }) => underName(finding, name, evidence))
+}
+
+/** For each name that a route declares: its recent writes at all replicas, in the order of time. */
+function writesByName(evidence: Recorded): { name: string; writes: CountedWrite[] }[] {
+  const { reports, routes } = evidence
+  const declaring = routes.all.filter(({ config }) => config.declare !== undefined)
+  const lists = reports
+    .flatMap(({ replica, records }) =>
+      (records.recentNames ?? []).map((one) => ({ ...one, replica })),
+    )
+    .filter(({ name, route }) =>
+      declaring.some((one) => one.label === route && declares(one, name)),
+    )
+  if (lists.length === 0) return []
+  // Only the stale writes have a scope. Those beside their owner's writes are gone already.
+  const stale = groupsByKey(
+    countedWrites(evidence).flat(),
+    (write) => 'scope' in write && write.scope,
+  )
+  return groupBy(lists, ({ name }) => name).map((ofName) => {
+    const [{ name }] = ofName
+    const own = ofName.flatMap(({ route, replica, workedAt, failed }) => {
+      const worked = workedAt.map((at) => ({ result: WORKED, count: 1, since: at, until: at }))
+      return [...worked, ...failed].map((write) => ({ ...write, route, replica }))
+    })
+    const ownStale = (stale.get(hashOf(name)) ?? []).filter((write) =>
+      ofName.some(({ route }) => route === write.route),
+    )
+    return { name, writes: inOrder([...own, ...ownStale]) }
+  })
+}
+
+function routesOf(finding: Failing): readonly string[] {
+  return finding.kind === 'writes_refused' ? [finding.route] : finding.routes
+}
+
+function underName(finding: Failing, name: string, evidence: Recorded): Failing {
+  const narrow = (route: string) => `${route} under the name ${name}`
+  if (finding.kind !== 'writes_refused')
+    return { ...finding, name, routes: finding.routes.map(narrow) }
+  const named = { ...finding, name, route: narrow(finding.route) }
+  // The groups of refusals mix the names. That of this name's last write has its time.
+  const last = routeRecords(evidence)
+    .flatMap(({ rows }) => rows)
+    .filter(({ reason, until }) => reason === finding.reason && isoTime(until) === finding.until)
+  if (last.length === 0) return named
+  return {
+    ...named,
+    senders: unique(last.map(({ example }) => example.sender)),
+    writers: writersOf(last),
+  }
 }
 
 export function* judgeNames({ reports, routes, now }: Recorded): Iterable<Finding> {

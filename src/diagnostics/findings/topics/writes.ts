@@ -38,7 +38,7 @@ interface Trouble {
   readonly needsAction: boolean
 }
 
-export function* judgeRecentWrites(evidence: Recorded): Iterable<Finding> {
+export function* judgeRecentWrites(evidence: Recorded): Iterable<ApiFailing | WritesRefused> {
   const routes = countedWrites(evidence)
   const all = inOrder(routes.flat())
   // An API that fails every write may fail only a few on each route.
@@ -89,7 +89,7 @@ function findFailingReplica(writes: Writes, evidence: Recorded): Trouble | undef
     })
 }
 
-function findTrouble(all: Writes, evidence: Recorded): Trouble | undefined {
+export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefined {
   const writes = sinceRecovery(all)
   const current = writes.filter(({ until }) => isRecent(until, evidence.now))
   if (current.every(hasWorked)) return undefined
@@ -174,7 +174,10 @@ function isOfApi(result: string): boolean {
   return Number(result) > 0 || OUTAGES.has(result) || result === 'unreachable'
 }
 
-function toFinding({ recent, reason, needsAction }: Trouble, evidence: Recorded): Finding {
+export function toFinding(
+  { recent, reason, needsAction }: Trouble,
+  evidence: Recorded,
+): ApiFailing | WritesRefused {
   const failed = recent.filter((one) => !hasWorked(one))
   const { count, since, until } = streakOf(failed)
   const replicas = unique(recent.map(({ replica }) => replica))
