@@ -2,8 +2,13 @@
 import assert from 'node:assert/strict'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
+import { Conditions } from '../../src/base/conditions.ts'
+import { createLog } from '../../src/base/log.ts'
+import { checkClientCertificates } from '../../src/diagnostics/client-certificates.ts'
+import { conclude } from '../../src/diagnostics/findings/conclude.ts'
 import { selfSigned, signedBy, type Certificate } from '../support/certificate.ts'
 import { request, temporaryFolder, until } from '../support/harness.ts'
+import { factsOf, play, replicas } from './findings/story.ts'
 import { HOUR, stage } from './status/stage.ts'
 
 /** The certificates are issued before the test's clock starts, because OpenSSL reads the real one. */
@@ -83,4 +88,23 @@ test('handshakes that fail beside working writes, or for another reason, are no 
   await fail(12, () => request(it.port, { method: 'PUT', path: '/jobs/1' }))
   assert.deepEqual(await problems(), [])
   assert.equal((await it.overview()).refused?.writes, 0)
+})
+
+test('a write that works at another replica ends the warning', () => {
+  const [one, other] = replicas()
+  play(other, '200, 1s')
+  for (let i = 0; i < 10; i++) one.recorder.recordFailedHandshake('CERT_HAS_EXPIRED')
+  const conditions = new Conditions(createLog('silent', { write: () => undefined }))
+  checkClientCertificates(one.recorder.read(), conditions, one.now)
+  const warnings = () => {
+    const evidence = one.evidence(other.recorder.read())
+    const reports = evidence.reports.map((report, i) => ({
+      ...report,
+      conditions: i === 0 ? conditions.list() : [],
+    }))
+    return factsOf(conclude({ ...evidence, reports }), 'condition', 'event').flat()
+  }
+  assert.deepEqual(warnings(), ['handshake_failed'])
+  play(other, '200')
+  assert.deepEqual(warnings(), [])
 })

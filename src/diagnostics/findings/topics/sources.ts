@@ -5,7 +5,14 @@ import { hasRemedy, remedyFor } from '../../remedies/remedies.ts'
 import { differingSettings } from '../../routes/fencing-settings.ts'
 import { UNKNOWN_ADDRESS, type Overview } from '../../views.ts'
 import { listFirst, readable, sentence, timeLeft, zonedTime } from '../../words.ts'
-import { isoTime, type Evidence, type Recorded, type ReplicaReport } from '../evidence.ts'
+import {
+  isoTime,
+  latest,
+  routeRecords,
+  type Evidence,
+  type Recorded,
+  type ReplicaReport,
+} from '../evidence.ts'
 import type {
   Finding,
   LastingCondition,
@@ -230,8 +237,11 @@ export function describeSettings({ severity, replicas, settings = [] }: ModesDif
 }
 
 export function* judgeConditions({ reports }: Recorded): Iterable<Finding> {
+  const workedAt = latest(routeRecords({ reports }).map(({ lastSuccessAt }) => lastSuccessAt))
   for (const { replica, conditions = [] } of reports) {
     for (const { severity, event, code, summary, cause, remedy, command, since } of conditions) {
+      // A replica may get only a scanner's connections, while the writes work at another one.
+      if (event === 'handshake_failed' && workedAt > since) continue
       const facts = { event, code, summary, cause, remedy, command, since: isoTime(since) }
       yield { kind: 'condition', severity, replica, ...facts }
     }
