@@ -5,6 +5,7 @@
 import {
   CATCH_ALL,
   hasApiFailed,
+  isNamed,
   isOwners,
   isRefused,
   isStale,
@@ -60,6 +61,11 @@ export class Evidence {
       .map((ofRoute) => ofRoute.slice(ofRoute.findLastIndex(hasMoved) + 1))
       .map((ofRoute) => ofRoute.filter((entry) => this.ledger.isCurrent(entry) && counts(entry)))
       .filter((ofRoute) => ofRoute.length > 0)
+  }
+
+  /** The same for each name on `TASKS`. */
+  get judgedNames(): Entry[][] {
+    return grouped(this.judged.flat().filter(isNamed), ({ scope }) => scope)
   }
 
   hasEverWorked(route: string): boolean {
@@ -173,7 +179,14 @@ export class Evidence {
       !entry.isObserved &&
       (entry.who === 'former' || (isOwners(entry) && entry.status < 500 && !works(entry)))
     const isSound = ofRoute.every((entry) => isMinor(entry) && this.ledger.isCurrent(entry))
-    return ofRoute.length <= HANDFUL && isSound && this.ledger.isCurrent(success)
+    const areNamesSound = ofRoute.every((entry) => !isNamed(entry) || this.#hasNameWorked(entry))
+    return ofRoute.length <= HANDFUL && isSound && areNamesSound && this.ledger.isCurrent(success)
+  }
+
+  #hasNameWorked({ scope, at }: Entry): boolean {
+    return this.fresh.some(
+      (one) => one.scope === scope && one.at <= at && works(one) && this.ledger.isCurrent(one),
+    )
   }
 
   #isContradicted(entry: Entry): boolean {
@@ -185,7 +198,9 @@ export class Evidence {
     if (hasApiFailed(entry) && !later.some(({ replica }) => replica === entry.replica)) return false
     if (entry.who === 'reader') return true
     const ofRoute = later.filter((one) => one.route === entry.route && this.ledger.isCurrent(one))
-    return ofRoute.length >= CONTRADICTING
+    // The successes of other names say nothing about this one.
+    const alike = ofRoute.filter((one) => !isNamed(entry) || one.scope === entry.scope)
+    return alike.length >= CONTRADICTING
   }
 }
 
@@ -198,9 +213,13 @@ function isScanners({ who, route, isObserved }: Entry): boolean {
 }
 
 function byRoute(entries: readonly Entry[]): [Entry, ...Entry[]][] {
-  const routes = new Map<string, [Entry, ...Entry[]]>()
+  return grouped(entries, ({ route }) => route)
+}
+
+function grouped(entries: readonly Entry[], keyOf: (entry: Entry) => string) {
+  const groups = new Map<string, [Entry, ...Entry[]]>()
   for (const entry of entries) {
-    if (routes.get(entry.route)?.push(entry) === undefined) routes.set(entry.route, [entry])
+    if (groups.get(keyOf(entry))?.push(entry) === undefined) groups.set(keyOf(entry), [entry])
   }
-  return [...routes.values()]
+  return [...groups.values()]
 }

@@ -5,6 +5,7 @@ import type { Place, Sequence, Settings, Who } from './steps.ts'
 export const JOBS = '/jobs/{job:int}/**'
 export const REPORTS = '/reports/{report:int}/**'
 export const V2 = '/v2/jobs/{job:int}/**'
+export const TASKS = '/tasks/**'
 export const CATCH_ALL = '/**'
 /** The label of writes without a route. */
 export const NONE = 'none'
@@ -58,6 +59,7 @@ export class Ledger {
   routeOf(to: Place, { hasV2 } = this.settings): string {
     if (to === '/jobs') return JOBS
     if (to === '/reports') return REPORTS
+    if (to === '/tasks') return TASKS
     if (to === '/v2/jobs' && hasV2) return V2
     return this.sequence.hasCatchAll ? CATCH_ALL : NONE
   }
@@ -87,6 +89,10 @@ export const isOwners = ({ who }: Entry) => who === 'owner' || who === 'successo
 export const isStale = ({ who, route }: Entry) =>
   (who === 'former' || who === 'reset') && route !== NONE
 export const isTokenless = ({ who }: Entry) => who === 'tokenless' || who === 'scanner'
+
+/** It has a token, and declares a name that `TASKS` allows. */
+export const isNamed = (entry: Entry) =>
+  entry.route === TASKS && (isOwners(entry) || isStale(entry))
 
 /** It has passed the fence, and the API has answered below 400. */
 export function works(entry: Entry): boolean {

@@ -1,9 +1,9 @@
 /** Plays a sequence, and checks the rules after each step. */
 import type { Slot } from '../cluster.ts'
-import { CATCH_ALL, JOBS, Ledger, NONE, REPORTS, V2 } from './ledger.ts'
+import { CATCH_ALL, JOBS, Ledger, NONE, REPORTS, TASKS, V2 } from './ledger.ts'
 import { checkRules, type Claim, type Look } from './rules.ts'
 import { API_PORTS, SECOND, Site, type Options } from './site.ts'
-import type { Requests, Sequence, Settings, Step } from './steps.ts'
+import { NAMES, type Requests, type Sequence, type Settings, type Step } from './steps.ts'
 
 export interface Failure {
   /** Absent if the program has failed. */
@@ -117,7 +117,10 @@ class Player {
     if (who === 'successor' && token !== undefined) this.#tokens.set(scope, token + 1)
     // A token is stale only below a mark.
     if ((who === 'former' || who === 'reset') && token === undefined) {
-      await this.#send({ ...owners, to: step.to === '/reports' ? '/reports' : '/jobs' })
+      await this.#send({
+        ...owners,
+        to: step.to === '/reports' || step.to === '/tasks' ? step.to : '/jobs',
+      })
       await site.machine.sleep(SECOND)
     }
     if (answer === 'down') site.stopApi()
@@ -139,7 +142,14 @@ class Player {
     const scope = scopeOf(step)
     const owners = this.#tokens.get(scope) ?? FIRST_TOKEN
     const tokens = { former: FIRST_TOKEN - 1, reset: number, owner: owners, successor: owners }
-    const token = { ...tokens, invalid: owners, tokenless: '', scanner: '', reader: '' }[who]
+    const token = {
+      ...tokens,
+      invalid: owners,
+      misnamed: owners,
+      tokenless: '',
+      scanner: '',
+      reader: '',
+    }[who]
     // The records treat paths that differ only in their ids as one.
     const leaf = varies === 'path' ? wordOf(number) : 'state'
     const path = who === 'scanner' ? `/wp-admin/${leaf}` : `${to}/1/${leaf}`
@@ -153,7 +163,8 @@ class Player {
       answer: answer === 'down' ? 200 : answer,
       headers: {
         'Fencing-Token': token === '' ? undefined : token,
-        'Fencing-Token-Scope': token !== '' && route === CATCH_ALL ? scope : undefined,
+        'Fencing-Token-Scope':
+          token !== '' && (route === CATCH_ALL || route === TASKS) ? scope : undefined,
       },
     })
     if (hasArrived && token === owners && route !== NONE) this.#tokens.set(scope, owners)
@@ -175,7 +186,8 @@ class Player {
   }
 }
 
-function scopeOf({ to }: Requests): string {
+function scopeOf({ to, who, name = NAMES[0] }: Requests): string {
+  if (to === '/tasks') return who === 'misnamed' ? `old-${name}` : name
   return to === '/reports' ? '/reports/1' : '/jobs/1'
 }
 
@@ -195,6 +207,7 @@ function fileOf({ hasCatchAll, hasSettle }: Sequence, settings: Settings): objec
     routes: [
       { path: JOBS, mode: observesJobs ? 'observe' : undefined },
       { path: REPORTS },
+      { path: TASKS, declare: ['report', 'backup', 'batch-{n:int}'] },
       ...(hasV2 ? [{ path: V2, scope: '/jobs/{job}' }] : []),
       ...(hasCatchAll ? [{ path: CATCH_ALL, declare: ['/jobs/{job:int}'] }] : []),
     ],

@@ -4,12 +4,14 @@ import { Evidence, MANY, SURELY_ENDED_MS } from './evidence.ts'
 import {
   CATCH_ALL,
   hasApiFailed,
+  isNamed,
   isOwners,
   isRefused,
   isStale,
   isTokenless,
   isWrite,
   NONE,
+  TASKS,
   works,
   type Entry,
   type Ledger,
@@ -24,6 +26,8 @@ export const CLAIMS = {
   failingUnrouted: 'not calm while writes with a token have no route',
   failingYesterday: 'not calm for almost 26 hours after the writes of a route have mostly failed',
   neverWorked: 'not calm while a route is used, and none of its writes has worked',
+  failingName: 'not calm while the recent writes of a name mostly fail',
+  nameShown: 'a warning names it, if the writes of other names make its route work',
   apiFails: 'an API that goes on failing every write needs action',
   tokensMissing: 'a route by path that refuses every write for lack of a token needs action',
   tooSlow: 'a write that outlasted its limit needs action until the limit is raised',
@@ -36,11 +40,14 @@ export const CLAIMS = {
   calmWithFormerOwner: 'calm although a former owner is refused while the owner writes',
   calmAgain: 'calm after a handful of failures, or when newer writes contradict more',
   calmAfterRemedy: 'calm when writes have got their route, or the time that they need',
+  calmWithNames: 'calm although a name has had a former owner, or failures that have ended',
   briefOutage: 'a failure of the API that has not gone on needs no action',
   ended: 'every finding from the records has ended 26 hours after its last evidence',
   listed: 'every request that is refused, or would be, is listed or counted',
   listedBeyondLimits: 'that also holds for over 100 paths or senders, and after a reload',
   invalidListed: 'every request that is not valid HTTP is counted',
+  lostWork: 'the first line counts what was refused within 26 hours, apart from stale writes',
+  refusedName: 'a name that was not allowed is shown for 26 hours, and no other is',
   totals: 'the totals are true',
   totalsKept: 'no total shrinks, also when its rows are gone',
   wouldRefuse: 'the advice to enforce counts every observed write that would be refused',
@@ -64,12 +71,14 @@ export function checkRules(look: Look, previous: Look | undefined, tested: Set<C
   const evidence = new Evidence(look.ledger, look.now)
   const verdicts = [
     ...calmNeedsEvidence(look, evidence),
+    ...failingNamesAreShown(look, evidence),
     ...faultsNeedAction(look, evidence),
     ...countsAreTrue(look, evidence),
     ...ordinaryWorkIsCalm(look, evidence),
     ...findingsEnd(look, evidence),
     ...refusalsAreCounted(look),
     ...invalidRequestsAreCounted(look, evidence),
+    ...lostWorkIsCounted(look, evidence),
     ...totalsAreKept(look, previous),
   ]
   for (const [claim] of verdicts) tested.add(claim)
@@ -90,11 +99,40 @@ function* calmNeedsEvidence({ isCalm, ledger, now }: Look, evidence: Evidence): 
     const facts = `${working} of the last ${recent.length} writes to ${route} have worked`
     if (!evidence.hasEverWorked(route))
       yield [route === NONE ? 'failingUnrouted' : 'neverWorked', !isCalm, facts]
-    if (recent.length < MANY || working > MANY / 10) continue
-    if (recent.slice(-MANY / 3).filter(works).length > 1) continue
+    if (!mostlyFail(recent)) continue
     yield [recent.every(isStale) ? 'failingStale' : 'failing', !isCalm, facts]
     if (now - at > 25 * HOUR) yield ['failingYesterday', !isCalm, facts]
   }
+}
+
+/** `recent` are the last `MANY` writes, or fewer. */
+function mostlyFail(recent: readonly Entry[]): boolean {
+  if (recent.length < MANY || recent.filter(works).length > MANY / 10) return false
+  return recent.slice(-MANY / 3).filter(works).length <= 1
+}
+
+function* failingNamesAreShown(look: Look, evidence: Evidence): Iterable<Verdict> {
+  const { overview, ledger, isCalm, verboseText } = look
+  const [problems = ''] = verboseText.split('\n\n')
+  const lastOfRoute = evidence.fresh.filter(({ route }) => route === TASKS).slice(-MANY / 3)
+  const routeWorks = lastOfRoute.every((entry) => works(entry) && ledger.isCurrent(entry))
+  for (const writes of evidence.judgedNames) {
+    const { scope } = writes[0] as Entry
+    const hasNeverWorked =
+      writes.length >= MANY / 3 && !ledger.entries.some((one) => one.scope === scope && works(one))
+    if (!hasNeverWorked && !mostlyFail(writes.slice(-MANY))) continue
+    yield ['failingName', !isCalm, scope]
+    const isFound = overview.findings.some(
+      (one) => nameOf(one) === scope && one.severity === 'warning',
+    )
+    if (routeWorks) yield ['nameShown', isFound && problems.includes(` ${scope}`), scope]
+  }
+}
+
+/** The name whose writes it is about. */
+function nameOf(finding: Finding): string | undefined {
+  const isOfWrites = finding.kind === 'writes_failing' || finding.kind === 'writes_refused'
+  return isOfWrites ? finding.name : undefined
 }
 
 function* faultsNeedAction(look: Look, evidence: Evidence): Iterable<Verdict> {
@@ -143,7 +181,11 @@ function* countsAreTrue({ overview, ledger }: Look, evidence: Evidence): Iterabl
     const { count, writes = 0, reasons = [] } = finding
     const routes = finding.kind === 'writes_refused' ? [finding.route] : finding.routes
     const isStated = (one: Entry) =>
-      (routes.includes(one.route) || routes.includes(ledger.routeOf(one.to))) && one.at >= since
+      one.at >= since &&
+      (finding.name === undefined
+        ? routes.includes(one.route) || routes.includes(ledger.routeOf(one.to))
+        : one.scope === finding.name &&
+          (isNamed(one) || (one.route === CATCH_ALL && !isTokenless(one))))
     const failed = most.filter(isStated)
     const areReasonsTrue =
       sum(reasons.map((one) => one.count)) === count &&
@@ -175,7 +217,8 @@ function reasonsOf(entry: Entry): string[] {
   const atApi = answer === 'down' ? 'unreachable' : answer === 'hang' ? 'timeout' : String(answer)
   // The first write after a stop of the API may meet a connection that is closing.
   if (!isRefused(entry)) return answer === 'down' ? [atApi, 'reset'] : [atApi]
-  const atFence = isStale(entry) ? 'stale' : isTokenless(entry) ? 'missing' : 'unmatched'
+  const withToken = entry.who === 'misnamed' ? 'unscoped' : 'unmatched'
+  const atFence = isStale(entry) ? 'stale' : isTokenless(entry) ? 'missing' : withToken
   return entry.isObserved ? [atFence, atApi] : [atFence]
 }
 
@@ -196,6 +239,7 @@ function* ordinaryWorkIsCalm(look: Look, evidence: Evidence): Iterable<Verdict> 
   }
   yield [suspects.length > 0 ? 'calmAgain' : 'calm', isCalm, '']
   if (fresh.some(({ who }) => who === 'scanner')) yield ['calmWithScanner', isCalm, '']
+  if (fresh.some((one) => isNamed(one) && !works(one))) yield ['calmWithNames', isCalm, '']
   if (fresh.filter(isStale).length >= MANY && !suspects.some(isStale))
     yield ['calmWithFormerOwner', isCalm, '']
   if (fresh.some((one) => (isOwners(one) && one.route === NONE) || evidence.isTooSlow(one)))
@@ -271,6 +315,29 @@ function* invalidRequestsAreCounted(look: Look, { fresh }: Evidence): Iterable<V
   )
   const facts = `${stated} are counted, of ${least} to ${most}`
   if (least + stated > 0) yield ['invalidListed', stated >= least && stated <= most, facts]
+}
+
+function* lostWorkIsCounted(look: Look, { fresh, unexpired }: Evidence): Iterable<Verdict> {
+  const { overview, text } = look
+  const [firstLine = ''] = text.split('\n')
+  const { writes = 0, leases = 0, names = [] } = overview.refused ?? {}
+  // A stale write gets 409, and one that finds no API gets 502.
+  const isLost = ({ who, hasArrived, status }: Entry) =>
+    who !== 'reader' && !hasArrived && status !== 409 && status !== 502
+  const [least, most] = [fresh.filter(isLost), unexpired.filter(isLost)]
+  const facts = `${JSON.stringify(overview.refused)}, of ${least.length} to ${most.length} writes`
+  const isTrue = writes >= least.length && writes <= most.length && leases === 0
+  const isPrinted =
+    writes === 0 ||
+    firstLine.split(/[ .:]/).includes(writes.toLocaleString('en')) ||
+    (writes === 1 && /the last write /i.test(firstLine))
+  if (most.length + writes + leases > 0) yield ['lostWork', isTrue && isPrinted, facts]
+
+  const namesIn = (entries: readonly Entry[]) =>
+    entries.filter(({ who }) => who === 'misnamed').map(({ scope }) => scope)
+  const isShown = (name: string) => names.includes(name) && firstLine.includes(name)
+  const areTrue = namesIn(least).every(isShown) && names.every((one) => namesIn(most).includes(one))
+  if (namesIn(most).length + names.length > 0) yield ['refusedName', areTrue, facts]
 }
 
 function* totalsAreKept(look: Look, previous: Look | undefined): Iterable<Verdict> {

@@ -5,7 +5,11 @@
 import http, { type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { inspect } from 'node:util'
-import { describeStatus } from '../../../../src/diagnostics/status/status.ts'
+import {
+  describeStatus,
+  summarizeStatus,
+  type Status,
+} from '../../../../src/diagnostics/status/status.ts'
 import type { Overview } from '../../../../src/diagnostics/views.ts'
 import { showStatus } from '../../../../src/cli/output/status.ts'
 import { call, type Call, type Response } from '../client.ts'
@@ -39,8 +43,9 @@ export interface Request extends Partial<Omit<Call, 'to' | 'line'>> {
 
 export interface View {
   readonly overview: Overview
-  /** What `status` prints. */
+  /** What `status` prints, without and with `--verbose`. */
   readonly text: string
+  readonly verboseText: string
   readonly isCalm: boolean
   readonly needsAction: boolean
 }
@@ -146,9 +151,10 @@ export class Site {
   async look(slot: Slot): Promise<View> {
     const overview = JSON.parse(await this.#get(slot, '/overview')) as Overview
     const screen = { columns: undefined, colours: false }
-    const text = showStatus(describeStatus(overview), (command) => command, screen)
+    const show = (status: Status) => showStatus(status, (command) => command, screen)
+    const [text, verboseText] = [show(summarizeStatus(overview)), show(describeStatus(overview))]
     const needsAction = overview.findings.some(({ severity }) => severity === 'action')
-    return { overview, text, isCalm: text.includes('All is well'), needsAction }
+    return { overview, text, verboseText, isCalm: text.includes('All is well'), needsAction }
   }
 
   /** The samples of `fencing_findings` that are above zero. */

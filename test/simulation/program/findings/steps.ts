@@ -31,19 +31,33 @@ export interface Sequence {
  * - `former`: repeats an older token.
  * - `reset`: has rising tokens far below the mark, as after a reset of the lock service.
  * - `tokenless`: a worker that omits its token.
+ * - `misnamed`: a worker that declares a name that is not allowed.
  * - `scanner`: has no token, and an address and paths that no worker has.
  * - `invalid`: a worker whose request is not valid HTTP.
  * - `reader`: sends GET.
  */
 export type Who =
-  'owner' | 'successor' | 'former' | 'reset' | 'tokenless' | 'scanner' | 'invalid' | 'reader'
+  | 'owner'
+  | 'successor'
+  | 'former'
+  | 'reset'
+  | 'tokenless'
+  | 'misnamed'
+  | 'scanner'
+  | 'invalid'
+  | 'reader'
 
-export type Place = '/jobs' | '/reports' | '/v2/jobs' | '/other'
+export type Place = '/jobs' | '/reports' | '/v2/jobs' | '/other' | '/tasks'
+
+/** The workers of `/tasks` declare these. The last fits a pattern, and the others are listed. */
+export const NAMES = ['report', 'backup', 'batch-1'] as const
 
 export interface Requests {
   readonly kind: 'requests'
   readonly who: Who
   readonly to: Place
+  /** For `/tasks`. Default: the first. */
+  readonly name?: (typeof NAMES)[number] | undefined
   readonly count: number
   readonly answer: Answer | 'down'
   /** Without it, they go to all replicas in turn. */
@@ -66,17 +80,21 @@ const EPISODES = 5
 
 export function drawSequence(random: Random): Sequence {
   const replicas = random.pick([1, 1, 2, 3])
-  const steps: Step[] = random.chance(0.85) ? [success('/jobs', 2), success('/reports', 1)] : []
-  for (let i = 0; i < EPISODES; i++) steps.push(...drawEpisode(random, replicas))
-  return {
+  const first = random.chance(0.85) ? [success('/jobs', 2), success('/reports', 1)] : []
+  const episodes = Array.from({ length: EPISODES }, () =>
+    drawEpisode(random, replicas, drawTroubles(random, replicas)),
+  )
+  const setup = {
     replicas,
     hasCatchAll: random.chance(0.3),
     // Replicas must have it.
     hasSettle: random.chance(0.3) || replicas > 1,
     observesJobs: random.chance(0.15),
     observesAll: random.chance(0.12),
-    steps,
   }
+  const ofNames = drawEpisode(random, replicas, drawTasks(random, replicas))
+  episodes.splice(random.between(0, EPISODES), 0, ofNames)
+  return { ...setup, steps: [...first, ...episodes.flat()] }
 }
 
 function success(to: Place, count: number): Requests {
@@ -84,13 +102,8 @@ function success(to: Place, count: number): Requests {
 }
 
 /** Troubles, then events that must not hide them, then perhaps their end. Independent steps would seldom be calm. */
-function drawEpisode(random: Random, replicas: number): Step[] {
-  const some = <T>(counts: [number, ...number[]], draw: () => T) =>
-    Array.from({ length: random.pick(counts) }, draw)
-  const troubles = random.chance(0.1)
-    ? drawFlood(random)
-    : some([1, 1, 1, 2, 3], () => drawRequests(random, replicas))
-  const events = some([0, 1, 1, 2], () => drawEvent(random, replicas))
+function drawEpisode(random: Random, replicas: number, troubles: readonly Requests[]): Step[] {
+  const events = some(random, [0, 1, 1, 2], () => drawEvent(random, replicas))
   const wait = (ms: number): Step => ({ kind: 'wait', ms })
   const reload = (change: Partial<Settings>): Step => ({ kind: 'reload', change })
   const places = [...new Set(troubles.map(({ to }) => to))].filter((to) => to !== '/other')
@@ -99,10 +112,21 @@ function drawEpisode(random: Random, replicas: number): Step[] {
     [],
     [wait(25 * HOUR + 40 * MINUTE), drawEvent(random, replicas), wait(30 * MINUTE)],
     [wait(random.pick([27 * HOUR, 27 * HOUR, 3 * DAY, 9 * DAY])), drawEvent(random, replicas)],
-    places.map((to) => success(to, 60)),
+    places.flatMap((to) =>
+      to === '/tasks' ? NAMES.map((name) => ({ ...success(to, 60), name })) : success(to, 60),
+    ),
     [reload(remedies), success('/jobs', 1), success('/v2/jobs', 1)],
   ])
-  return [...troubles, ...events, ...ending, ...some([0, 1], () => success('/jobs', 1))]
+  return [...troubles, ...events, ...ending, ...some(random, [0, 1], () => success('/jobs', 1))]
+}
+
+function some<T>(random: Random, counts: [number, ...number[]], draw: () => T): T[] {
+  return Array.from({ length: random.pick(counts) }, draw)
+}
+
+function drawTroubles(random: Random, replicas: number): Requests[] {
+  if (random.chance(0.1)) return drawFlood(random)
+  return some(random, [1, 1, 1, 2, 3], () => drawRequests(random, replicas))
 }
 
 /** More paths or senders than the records list, of which a new route would cover only the last few. */
@@ -112,6 +136,28 @@ function drawFlood(random: Random): Requests[] {
   return [
     { ...success('/other', 130), who, varies },
     { ...success('/v2/jobs', 3), who, varies },
+  ]
+}
+
+/** One name has troubles, and perhaps a success before them. Then another name makes their route work. */
+function drawTasks(random: Random, replicas: number): Requests[] {
+  const name = random.pick(['backup', 'backup', 'batch-1'] as const)
+  const trouble = random.pick<Partial<Requests>>([
+    { answer: random.pick([401, 404, 500, 503, 'reset', 'down']) },
+    { answer: random.pick([401, 500]), count: 30, ownerEvery: 14 },
+    { who: 'former', count: 30, ownerEvery: random.pick([1, 10]) },
+    { who: 'reset', count: 70 },
+    { who: random.pick(['misnamed', 'misnamed', 'tokenless']) },
+    { who: 'misnamed', count: 25, varies: 'path' },
+    { answer: random.pick([401, 500, 'down']), gapMs: MINUTE },
+    { who: 'former', gapMs: random.pick([undefined, 2 * MINUTE]) },
+  ])
+  const replica = () => random.pick([undefined, random.between(0, replicas - 1)])
+  const count = random.pick([3, 12, 30, 30])
+  return [
+    ...(random.chance(0.5) ? [{ ...success('/tasks', 2), name }] : []),
+    { ...success('/tasks', count), replica: replica(), ...trouble, to: '/tasks', name },
+    { ...success('/tasks', random.pick([10, 60])), replica: replica() },
   ]
 }
 
