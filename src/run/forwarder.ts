@@ -26,7 +26,6 @@ const RESEND_AFTER_MS = 1_000
 export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   /** Set while the latest request got no response from the proxy. */
   outage: RunError | undefined
-  hasRequests = false
   readonly #settings: RunSettings
   readonly #ownership: Ownership
   readonly #outcomes: Outcomes
@@ -61,7 +60,6 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     to: http.ServerResponse | Duplex,
     head?: Buffer,
   ): Promise<void> {
-    this.hasRequests = true
     if (isTooLongToKeep(req) && (await probe(req, this.#settings)) === 'stopping')
       await this.#awaitRestart(req)
     if (!req.socket.destroyed) await this.#send(req, to, head)

@@ -9,6 +9,7 @@ import { pause } from '../client/timers.ts'
 import { EXIT, RunError } from './exit.ts'
 import type { Forwarder } from './forwarder.ts'
 import { MAX_HEADER_BYTES, isAmong, refuse, splitUrl } from './messages.ts'
+import type { Outcomes } from './outcomes.ts'
 import type { RunSettings } from './settings.ts'
 import { hostnameOf, portOf } from './transport.ts'
 
@@ -22,6 +23,7 @@ const BIND_RETRY_MS = 100
  */
 export async function listen(
   forwarder: Forwarder,
+  outcomes: Outcomes,
   { url, host, listen: fixed }: RunSettings,
   admits: (socket: Socket) => boolean,
   signal: AbortSignal,
@@ -44,12 +46,20 @@ export async function listen(
   const take = (req: http.IncomingMessage, to: http.ServerResponse | Duplex, head?: Buffer) => {
     to.on('error', () => to.destroy())
     const absolute = splitUrl(req.url)
+    const refuseAndSay = (status: number, what: string, detail: string) => {
+      outcomes.sayOnce(`refused ${status}`, `refused ${what}. ${detail}`)
+      refuse(to, status, detail)
+    }
     if (!admitted.has(req.socket)) {
       refuse(to, 403, 'This URL serves only the processes of the command that "run" has started.')
     } else if (req.method === 'CONNECT') {
-      refuse(to, 405, 'A token cannot be added inside a tunnel. Send the request to FENCING_URL.')
+      const detail = 'A token cannot be added inside a tunnel. Send the request to FENCING_URL.'
+      refuseAndSay(405, 'a CONNECT request', detail)
     } else if (absolute !== undefined && !isAmong(absolute.authority, authorities)) {
-      refuse(to, 403, `Only requests to ${url.host} are forwarded. List other hosts in no_proxy.`)
+      // If a password has a slash, its start looks like the host.
+      const other = absolute.rest.includes('@') ? 'another host' : absolute.authority
+      const detail = `Only requests to ${url.host}, the host of --url, are forwarded. Other hosts can be listed in no_proxy, but then their requests are not fenced.`
+      refuseAndSay(403, `a request for ${other}`, detail)
     } else {
       if (absolute !== undefined) req.url = absolute.rest.replace(/^\/?/, '/')
       void forwarder.forward(req, to, head)

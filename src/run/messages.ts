@@ -69,9 +69,10 @@ export function responseHeaders(
   })
 }
 
-/** Splits an absolute URL without normalizing it. */
+/** Splits an absolute URL without normalizing it. Drops a user and password, as a client must (RFC 9110, 4.2.4). */
 export function splitUrl(text = ''): { authority: string; rest: string } | undefined {
-  const [, authority, rest = ''] = /^[a-z][a-z\d+.-]*:\/\/([^/?#]*)(.*)$/is.exec(text) ?? []
+  const [, authority, rest = ''] =
+    /^[a-z][a-z\d+.-]*:\/\/(?:[^/?#]*@)?([^/?#]*)(.*)$/is.exec(text) ?? []
   return authority === undefined ? undefined : { authority, rest }
 }
 
@@ -109,8 +110,12 @@ function rebase(url: string, authorities: readonly string[], origin: string): st
   return parts !== undefined && isAmong(parts.authority, authorities) ? origin + parts.rest : url
 }
 
-/** Ignores letter case and default ports. */
 export function isAmong(authority: string, authorities: readonly string[]): boolean {
-  const normalize = (text: string) => text.toLowerCase().replace(/:(80|443)$/, '')
   return authorities.map(normalize).includes(normalize(authority))
+}
+
+/** Ignores letter case, default ports, a final dot, and how an address or port is spelled. */
+function normalize(authority: string): string {
+  const url = `http://${authority}`
+  return URL.canParse(url) ? new URL(url).host.replace(/:443$|\.(?=:|$)/g, '') : authority
 }

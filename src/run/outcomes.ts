@@ -71,8 +71,9 @@ export class Outcomes {
   }
 
   /** Call this when the command has exited. It says what only all responses together show. */
-  conclude(hasFailed: boolean): void {
-    if (hasFailed && this.#mayRejectHost) {
+  conclude(): void {
+    // A script may ignore the errors, and succeed.
+    if (this.#mayRejectHost) {
       const statuses = [...this.#apiStatuses].sort().join(' or ')
       this.#adviseOnHost(`the API has responded only with ${statuses}`)
     }
@@ -103,19 +104,23 @@ export class Outcomes {
         `${describeRequest(req)} was forwarded, but enforcing would refuse it with ${flags} (Fencing-Result: unscoped). "fencing-proxy check" lists the routes and the names that they allow.`,
       )
     }
-    // A script may ignore the error, and succeed.
-    if (status === 400 && this.#settings.listen === undefined && this.#mayRejectHost)
+    // A command may run for days, so the likeliest case does not wait for its end.
+    const sendsRandomHost = (this.#settings.listen ?? this.#settings.host) === undefined
+    if (status === 400 && sendsRandomHost && this.#mayRejectHost)
       this.#adviseOnHost(`${describeRequest(req)} failed with 400`)
   }
 
   get #mayRejectHost(): boolean {
-    const statuses = [...this.#apiStatuses]
-    const areRejections = statuses.length > 0 && statuses.every(mayRejectHost)
-    return areRejections && this.#settings.host === undefined
+    return this.#apiStatuses.size > 0 && [...this.#apiStatuses].every(mayRejectHost)
   }
 
+  /** `--host` without a value sends the proxy's address, which an API that checks the port rejects too. */
   #adviseOnHost(evidence: string): void {
-    const flags = this.#settings.listen === undefined ? '--listen or --host' : '--host'
-    this.sayOnce('host', `${evidence}. If the API checks the Host header, use ${flags}.`)
+    const { host } = this.#settings
+    const sent = host === undefined ? '' : ` This run has sent ${host}.`
+    this.sayOnce(
+      'host',
+      `${evidence}. If the API checks the Host header, give its own host and port as the proxy's upstream.host, or as --host ADDRESS.${sent}`,
+    )
   }
 }

@@ -1,5 +1,6 @@
 /** Runs a command under leases. This file holds the order: own, listen, start; then stop, end, release. */
 import { once } from 'node:events'
+import type { Socket } from 'node:net'
 import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises'
 import { formatDuration } from '../base/duration.ts'
 import { asError } from '../base/errors.ts'
@@ -131,12 +132,13 @@ async function supervise(
   const outcomes = new Outcomes(settings, ownership, say, hasNestedUrl(command))
   const forwarder = new Forwarder(settings, ownership, outcomes)
   const guard = settings.listen && new PeerGuard(say)
-  const local = await listen(
-    forwarder,
-    settings,
-    (socket) => guard?.admits(socket) ?? true,
-    interrupted,
-  )
+  // Node itself refuses some requests, so only a command that has not connected is known to have sent none.
+  let hasConnected = false as boolean
+  const admits = (socket: Socket) => {
+    hasConnected = true
+    return guard?.admits(socket) ?? true
+  }
+  const local = await listen(forwarder, outcomes, settings, admits, interrupted)
   // Node reports a signal after the other events of its turn, so one may still be pending.
   await nextTurn()
   interrupted.throwIfAborted()
@@ -162,7 +164,7 @@ async function supervise(
   const ended = child.processes.end(settings.graceMs)
   if (result instanceof RunError) say(result.message)
   else if (!interrupted.aborted && result !== 'SIGINT') {
-    if (forwarder.hasRequests) outcomes.conclude(result !== 0)
+    if (hasConnected) outcomes.conclude()
     else say(hasOuterUrl(command, process.env) ? NO_NESTED_REQUESTS : NO_REQUESTS)
   }
   if (leftovers.length > 0) say(describeLeftovers(leftovers))

@@ -1,7 +1,9 @@
 /** What `run` concludes from the responses that it forwards, and from the runs around it. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { describe, test } from 'node:test'
+import net from 'node:net'
+import { text } from 'node:stream/consumers'
+import { describe, test, type TestContext } from 'node:test'
 import { WebSocket } from 'ws'
 import { startRelay } from '../client/relay.ts'
 import { leased } from '../core/lease/asks.ts'
@@ -89,7 +91,7 @@ describe('the advice of run', { timeout: 240_000, concurrency: 2 }, () => {
     )
   })
 
-  test('if the command fails, and the API has only rejected it, run mentions --host', async (t) => {
+  test('if the API has only rejected the command, run mentions --host', async (t) => {
     const api = await startUpstream(
       t,
       ({ res, url }) => void res.writeHead(Number(url.slice(-3))).end(),
@@ -108,10 +110,77 @@ describe('the advice of run', { timeout: 240_000, concurrency: 2 }, () => {
     const at = (...statuses: number[]) => statuses.map((status) => `${SCOPE}/${status}`)
     assert.equal(await mentions(1, ['/unmatched', ...at(403, 421)]), 1)
     assert.equal(await mentions(1, at(400, 403)), 1)
-    assert.equal(await mentions(0, at(403)), 0)
+    assert.equal(await mentions(0, at(403)), 1)
     assert.equal(await mentions(1, at(200, 400, 403)), 0)
     assert.equal(await mentions(1, ['/unmatched']), 0)
-    assert.equal(await mentions(1, at(403), '--host'), 0)
+  })
+
+  test('an API that accepts only its own address gets it by either remedy that run names', async (t) => {
+    const api = await startUpstream(t, ({ req, res, headers }) => {
+      res.writeHead(headers.host === `127.0.0.1:${req.socket.localPort}` ? 200 : 403).end()
+    })
+    const address = new URL(api.url).host
+    const proxy = await startProxy(t, api.url)
+    const stderrOf = async (...flags: string[]) => {
+      const url = `http://127.0.0.1:${proxy.port}`
+      const run = startRun(t, url, [...flags, ...TOKEN], putting(0, SCOPE))
+      await run.exits(0)
+      return run.stderr
+    }
+    const advice = /^.* only with 403\. .*upstream\.host.* --host ADDRESS.*\n$/
+    assert.match(await stderrOf(), advice)
+    const withBareFlag = await stderrOf('--host')
+    assert.match(withBareFlag, advice)
+    assert.ok(withBareFlag.includes(`has sent 127.0.0.1:${proxy.port}`), withBareFlag)
+    assert.equal(await stderrOf('--host', address), '')
+    const { config, running } = proxy
+    await running.reload({ ...config, upstream: { ...config.upstream, host: address } })
+    assert.equal(await stderrOf(), '')
+  })
+
+  /** Sends each request head to the local URL of one run. Returns the statuses, and what `run` has said. */
+  async function sendHeads(t: TestContext, url: string, ...heads: string[]) {
+    const { run, local } = await startIdleRun(t, url, [...TOKEN, '--http-proxy'])
+    const statuses = []
+    for (const head of heads) {
+      const socket = net.connect(Number(local.port), local.hostname)
+      socket.write(`${head}\r\nHost: api\r\nConnection: close\r\n\r\n`)
+      statuses.push(Number((await text(socket)).split(' ')[1]))
+    }
+    run.child.stdin.end()
+    await run.exits(0)
+    return { statuses, stderr: run.stderr }
+  }
+
+  test("an absolute URL may have a user, and spell the proxy's address in any way", async (t) => {
+    const { url, proxy, upstream } = await startFence(t, {})
+    const authorities = ['me@127.0.0.1:', 'me:s3cret@127.0.0.1:', '127.1:', '127.0.0.1:0']
+    const heads = authorities.map((start) => `PUT http://${start}${proxy.port}${SCOPE} HTTP/1.1`)
+    assert.deepEqual(await sendHeads(t, url, ...heads), {
+      statuses: [200, 200, 200, 200],
+      stderr: '',
+    })
+    assert.doesNotMatch(JSON.stringify(upstream.seen.map((it) => [it.url, it.headers])), /s3cret/)
+  })
+
+  test('run says why it has refused a request, without credentials, and not that there was none', async (t) => {
+    const { url, proxy } = await startFence(t, {})
+    const other = await startUpstream(t)
+    const address = `127.0.0.1:${other.port}`
+    for (const [head, status, expected] of [
+      [`PUT http://me:s3cret@${address}/?s3cret HTTP/1.1`, 403, `a request for ${address}.`],
+      [`PUT http://127.0.0.1:${proxy.port}@${address}/ HTTP/1.1`, 403, `a request for ${address}.`],
+      [`PUT http://s3cret:1/2@${address}/ HTTP/1.1`, 403, 'a request for another host.'],
+      [`CONNECT ${address} HTTP/1.1`, 405, 'a CONNECT request.'],
+      ['PUT / HTTP/1.1\r\nExpect: more', 417, ''],
+      ['no request line', 400, ''],
+    ] as const) {
+      const { statuses, stderr } = await sendHeads(t, url, head)
+      assert.deepEqual(statuses, [status])
+      assert.ok(stderr.includes(expected), stderr)
+      assert.doesNotMatch(stderr, /s3cret|no request/)
+    }
+    assert.equal(other.connections, 0)
   })
 
   test('a run inside a run at the same proxy names the repeated --scope', async (t) => {

@@ -162,7 +162,7 @@ test('a stale WebSocket handshake reports the loss', async (t) => {
   const headers = { Connection: 'Upgrade', Upgrade: 'websocket' }
   assert.equal((await request(port, { path: SCOPE, headers })).status, 409)
   await until(() => exitCodes.length > 0, 'the loss is reported', 5_000)
-  assert.deepEqual([exitCodes, forwarder.hasRequests], [[76], true])
+  assert.deepEqual(exitCodes, [76])
 })
 
 test('a response that breaks off resets the connection of its client', async (t) => {

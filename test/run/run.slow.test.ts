@@ -291,7 +291,7 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
       /POST \/jobs\/18\/a failed with 403 .*unissued.* Add --scope \/jobs\/18\./,
     )
     assert.match(run.stderr, /POST \/other failed with 403 .* No configured route covers POST/)
-    assert.match(run.stderr, /POST \/jobs\/17\/b failed with 400.* --listen/)
+    assert.match(run.stderr, /POST \/jobs\/17\/b failed with 400.* --host ADDRESS/)
     assert.doesNotMatch(run.stderr, /secret|17\/c|no request/)
   })
 

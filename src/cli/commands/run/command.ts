@@ -47,7 +47,7 @@ export function addRunCommand(program: Command, host: Host): void {
     .option('--single-child', 'pass signals to the command alone, not to its children')
     .option('--listen <address>', 'a fixed local URL, such as 127.0.0.1:8081 (Linux only)')
     .option('--http-proxy', 'set http_proxy and HTTP_PROXY to the local URL')
-    .option('--host [name]', 'rewrite the Host header, to this name or to that of --url')
+    .option('--host [address]', 'send this Host header (without a value: the host of --url)')
     .option('--key-file <file>', "a file with this client's key (default: the key in $FENCING_KEY)")
     .option('--tls-ca <file>', 'the CAs that verify the proxy, in PEM')
     .option('--tls-cert <file>', 'the client certificate, in PEM')
