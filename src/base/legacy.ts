@@ -2,17 +2,13 @@
 export const LEGACY = ['bare-tokens', 'marks-in-errors', 'any-lease-name', 'remote-scopes'] as const
 export type Legacy = (typeof LEGACY)[number]
 
-/**
- * The `hint` in a refusal that a value would change. Most readers are new users, so it begins with the safe way. A
- * program that relies on the old behaviour meets the same refusal, so it also names the value.
- */
+/** The `hint` in a refusal that a value would change. It names the safe way, and never the value. */
 export const LEGACY_HINTS: Readonly<Record<Legacy, string>> = {
   'bare-tokens':
-    'Send the token of the lease response, not its number, or let fencing-proxy run send it. The unsafe setting legacy: [bare-tokens] is only for older programs that cannot.',
+    'Send the token of the lease response, not its number, or let fencing-proxy run send it.',
   'marks-in-errors':
-    "To see the owner and what happened, run fencing-proxy show SCOPE on the proxy's machine. The unsafe setting legacy: [marks-in-errors] is only for older programs that read the owner's number here.",
+    "To see the owner and what happened, run fencing-proxy show SCOPE on the proxy's machine.",
   'any-lease-name':
-    "To see the scope of a path, run fencing-proxy check PATH with the proxy's configuration. The unsafe setting legacy: [any-lease-name] is only for older programs that lease other names.",
-  'remote-scopes':
-    "To list the scopes, run fencing-proxy scopes on the proxy's machine. The unsafe setting legacy: [remote-scopes] is only for older programs on other hosts.",
+    "To see the scope of a path, run fencing-proxy check PATH with the proxy's configuration.",
+  'remote-scopes': "To list the scopes, run fencing-proxy scopes on the proxy's machine.",
 }

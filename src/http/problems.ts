@@ -326,7 +326,7 @@ export interface ResponseDetails {
   readonly token?: Token | undefined
   /** The mark, with `legacy: [marks-in-errors]`. */
   readonly highest?: Token | undefined
-  /** Names the value of `legacy` that an older program needs. */
+  /** What to do instead of relying on a behaviour of `legacy`. */
   readonly hint?: string | undefined
   /** In seconds. Overrides the default. */
   readonly retryAfter?: number | undefined

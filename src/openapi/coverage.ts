@@ -30,7 +30,7 @@ const UNMATCHED: Readonly<Record<Config['unmatchedWrites'], WriteCoverage>> = {
   pass: {
     result: 'unfenced',
     finding:
-      'No route covers it, and unmatchedWrites is pass. Add a route that fences it, or one with mode: pass.',
+      'No route covers it, and unmatchedWrites is pass. Add a route that fences it. If stale writes may pass there, add one with mode: pass.',
   },
 }
 

@@ -23,9 +23,10 @@ const scope = '/jobs/17'
 async function start(t: TestContext, overrides: Overrides = { leases: {} }) {
   const upstream = await startUpstream(t)
   const proxy = await startProxy(t, upstream.url, overrides)
-  /** Follows the hint of a refusal. */
+  /** The refusal names only the safe way. */
   const turnOn = async (value: Legacy, refusal: HttpResponse) => {
-    assert.ok(refusal.body.includes(`legacy: [${value}]`), refusal.body)
+    assert.match(refusal.body, /"hint":"\w/)
+    assert.doesNotMatch(refusal.body, /legacy/)
     await proxy.running.reload({ ...proxy.config, legacy: [value] })
     assert.ok(JSON.stringify(proxy.events('config_warning')).includes(value))
   }

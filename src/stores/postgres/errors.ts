@@ -27,7 +27,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
   '54000': 'A scope must be shorter than about 2,600 bytes',
   FP001: "Run: ALTER ROLE … SET default_transaction_isolation = 'read committed'",
   FP002:
-    'It could lose marks when the power fails. Set fsync = on, or store.assumeDurable if the service is durable by other means',
+    'It could lose marks when the power fails, and stale writes would then pass. Set fsync = on, or store.assumeDurable if the service is durable by other means',
 }
 
 /** Says what went wrong, and what to do about it. */
