@@ -196,14 +196,15 @@ groups:
             leases last. If the tokens of one scope keep rising, its mark may be too high: see "fencing-proxy show SCOPE".
             After a prune, new scopes refuse old tokens too, although they have no owner: see "fencing-proxy status".
 
-      # Most certificates are renewed weeks before. If yours live for days only, choose less than seven. Once
-      # the proxy reports the expiry as a condition, FencingProxyNeedsAction fires instead.
+      # It fires in the last tenth of the lifetime, but at most a week ahead. Proxies up to 0.4.0 report no lifetime, so
+      # they get the week. Once the proxy reports the expiry as a condition, FencingProxyNeedsAction fires instead.
       - alert: FencingProxyCertificateExpiring
         expr: >-
           fencing_certificate_expires_seconds - time() < 7 * 24 * 3600
+          unless fencing_certificate_expires_seconds - time() > fencing_certificate_lifetime_seconds / 10
           unless (fencing_certificate_expires_seconds <= time()
             and ignoring (setting, kind) fencing_findings{kind="condition"} > 0)
-        for: 1h
+        for: 2m
         labels: { severity: warning }
         annotations:
           runbook_url: docs/runbook.md#fencingproxycertificateexpiring

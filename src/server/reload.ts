@@ -1,6 +1,6 @@
 import type { Reloaded } from '../diagnostics/views.ts'
 import type { Config } from '../config/config.ts'
-import { expiryOf } from '../http/net/certificate.ts'
+import { expiryOf, lifetimeOf } from '../http/net/certificate.ts'
 import { namingWithoutNewPatterns } from '../core/routing/naming.ts'
 import type { Components } from './assemble.ts'
 import type { Builders } from './builders.ts'
@@ -100,7 +100,9 @@ export class Reloader {
     for (const route of routes.all) metrics.expect(route.label, route.config.mode)
     const expiring = { 'tls.cert': port?.cert, 'upstream.tls.cert': upstream?.cert }
     for (const [setting, cert] of Object.entries(expiring)) {
-      if (cert !== undefined) metrics.certificateExpires.set({ setting }, expiryOf(cert))
+      if (cert === undefined) continue
+      metrics.certificateExpires.set({ setting }, expiryOf(cert))
+      metrics.certificateLifetime.set({ setting }, lifetimeOf(cert))
     }
   }
 }

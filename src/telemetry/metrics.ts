@@ -205,6 +205,12 @@ export function createMetrics(gauges: Gauges) {
     labelNames: ['setting'],
     registers,
   })
+  const certificateLifetime = new Gauge({
+    name: 'fencing_certificate_lifetime_seconds',
+    help: 'The length of the validity period of the certificate of a setting.',
+    labelNames: ['setting'],
+    registers,
+  })
   const staleWrites = new Counter({
     name: 'fencing_stale_writes_total',
     help: 'Writes with a token below the mark. In mode observe they were forwarded anyway.',
@@ -247,6 +253,7 @@ export function createMetrics(gauges: Gauges) {
       for (const reason of UNKNOWN) unknownOutcomes.inc({ route, reason }, 0)
     },
     certificateExpires,
+    certificateLifetime,
     staleWrites,
     takeovers,
     unknownOutcomes,

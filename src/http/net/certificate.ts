@@ -118,6 +118,11 @@ export function expiryOf(cert: string): number {
   return Date.parse(new X509Certificate(cert).validTo) / 1000
 }
 
+/** The length of a certificate's validity period, in seconds. */
+export function lifetimeOf(cert: string): number {
+  return expiryOf(cert) - Date.parse(new X509Certificate(cert).validFrom) / 1000
+}
+
 const POLL_MS = 10_000
 
 /**
@@ -213,10 +218,9 @@ const WARNINGS = {
   },
 } as const
 
-/** A certificate is old in the last tenth of its validity period. Timely renewals happen earlier. */
+/** A certificate is old in the last tenth of its lifetime, as in the alert. Timely renewals happen earlier. */
 function ageOf(cert: string): Age {
-  const { validFrom, validTo } = new X509Certificate(cert)
-  const [from, to, now] = [Date.parse(validFrom), Date.parse(validTo), Date.now()]
-  if (now >= to) return 'expired'
-  return now >= to - (to - from) / 10 ? 'old' : 'young'
+  const leftSeconds = expiryOf(cert) - Date.now() / 1000
+  if (leftSeconds <= 0) return 'expired'
+  return leftSeconds <= lifetimeOf(cert) / 10 ? 'old' : 'young'
 }

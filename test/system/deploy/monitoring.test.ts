@@ -287,6 +287,15 @@ function still(scraped: Scrape, name: string, value: number): Recording {
   return { before: changed, after: changed }
 }
 
+/** A certificate with these times, in seconds. A proxy of 0.4.0 reports no lifetime. */
+function certificate(scraped: Scrape, expires: number, lifetime?: number): Recording {
+  const rest =
+    lifetime === undefined
+      ? new Map([...scraped].filter(([series]) => !series.startsWith(LIFETIME)))
+      : still(scraped, LIFETIME, lifetime).after
+  return still(rest, EXPIRES, expires)
+}
+
 /** A store that has used this much of its quota. */
 async function filled(t: TestContext, percent: number): Promise<Recording> {
   const usage = () => Promise.resolve({ bytes: percent, quotaBytes: 100 })
@@ -297,6 +306,7 @@ async function filled(t: TestContext, percent: number): Promise<Recording> {
 
 const BLOCKING = 'fencing_blocking_write_age_seconds'
 const EXPIRES = 'fencing_certificate_expires_seconds'
+const LIFETIME = 'fencing_certificate_lifetime_seconds'
 /** In seconds. The time of Prometheus' tool begins at 0. */
 const DAY = 86_400
 
@@ -380,8 +390,14 @@ test('alerts and dashboard', async (t) => {
     ...hourOf('nobody-retries', still(atRest, BLOCKING, 600), 0),
     ...hourOf('many-takeovers', still(atRest, BLOCKING, 5), 0),
     ...hourOf('not-ready', still(atRest, 'fencing_ready', 0), 0),
-    ...hourOf('old-certificate', still(atRest, EXPIRES, 6 * DAY), 0),
-    ...hourOf('new-certificate', still(atRest, EXPIRES, 60 * DAY), 0),
+    ...hourOf('old-certificate', certificate(atRest, 6 * DAY, 90 * DAY), 0),
+    ...hourOf('new-certificate', certificate(atRest, 60 * DAY, 90 * DAY), 0),
+    ...hourOf('long-certificate', certificate(atRest, 60 * DAY, 3650 * DAY), 0),
+    ...hourOf('new-daily-certificate', certificate(atRest, DAY, DAY), 0),
+    ...hourOf('old-daily-certificate', certificate(atRest, DAY / 10, DAY), 0),
+    ...hourOf('old-hourly-certificate', certificate(atRest, 3_620, 3_600), 0),
+    ...hourOf('old-certificate-at-0.4.0', certificate(atRest, 6 * DAY), 0),
+    ...hourOf('new-certificate-at-0.4.0', certificate(atRest, 60 * DAY), 0),
   ]
   const expected = [
     ...faults,
@@ -392,6 +408,9 @@ test('alerts and dashboard', async (t) => {
     { alert: 'FencingProxyDown', namespace: 'down' },
     { alert: 'FencingProxyStoreFailing', namespace: 'not-ready' },
     { alert: 'FencingProxyCertificateExpiring', namespace: 'old-certificate' },
+    { alert: 'FencingProxyCertificateExpiring', namespace: 'old-daily-certificate' },
+    { alert: 'FencingProxyCertificateExpiring', namespace: 'old-hourly-certificate' },
+    { alert: 'FencingProxyCertificateExpiring', namespace: 'old-certificate-at-0.4.0' },
   ]
   const known = series.map((one) => one.series)
 
