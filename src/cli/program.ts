@@ -27,12 +27,22 @@ fence.settle: FENCING_PROXY_FENCE_SETTLE), else from the file, else the default.
 Exit codes: 0 success or a clean stop, 1 failure, 2 an error in the command line
 or the configuration.`
 
+/** The commands, as the help and the manual page list them. */
+const GROUPS: Readonly<Record<string, readonly string[]>> = {
+  'Main commands:': ['serve', 'run', 'status'],
+  'Configuration:': ['check', 'init', 'inject', 'reload'],
+  'Scopes:': ['scopes', 'show', 'history', 'release', 'raise', 'reset', 'prune'],
+  'Store:': ['backup', 'restore', 'store'],
+  'Help:': ['completion', 'manual'],
+}
+
 const BASE_PATH = "where the API is served (default: the description's servers or basePath)"
 
 /** Runs the command that `args` name. Resolves to false if the arguments are invalid. */
 export async function runProgram(host: Host, args: readonly string[]): Promise<boolean> {
   const program = createProgram(host)
   await addOtherCommands(program, host, args[0])
+  groupCommands(program)
   warnOfRepeatedFlags(program, host)
   try {
     await program.parseAsync(args, { from: 'user' })
@@ -52,6 +62,16 @@ async function addOtherCommands(program: Command, host: Host, name?: string): Pr
   const tools = await import('./tools.ts')
   tools.addToolCommands(program, host)
   if (!isDefined()) await tools.addAdminCommands(program, host)
+}
+
+function groupCommands(program: Command): void {
+  const order = Object.values(GROUPS).flat()
+  // commander lists commands in the order of their definition, which here is the order of loading.
+  const commands = program.commands as Command[]
+  commands.sort((a, b) => order.indexOf(a.name()) - order.indexOf(b.name()))
+  for (const [heading, names] of Object.entries(GROUPS))
+    for (const command of commands) if (names.includes(command.name())) command.helpGroup(heading)
+  program.commandsGroup('Help:').helpCommand(true)
 }
 
 /** The last value of a flag wins, so that a script can override a default. A lost value gets a warning. */
