@@ -32,7 +32,7 @@ export function isLocalRequest(req: IncomingMessage): boolean {
 
 const FORWARDED = /^(?:x[^a-z0-9](?:forwarded|real)|forwarded$|via$)/
 
-function isLoopbackHost(host: string): boolean {
+export function isLoopbackHost(host: string): boolean {
   const [, name = ''] = /^(\[[^\]]*\]|[^:]*)(?::[0-9]*)?$/.exec(host.toLowerCase()) ?? []
   return name === 'localhost' || name === '[::1]' || (isIPv4(name) && isLoopback(name))
 }

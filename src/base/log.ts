@@ -6,14 +6,21 @@ import pino, { type DestinationStream, type Logger } from 'pino'
  */
 export type Log = Logger
 
-export function createLog(level: string, destination: DestinationStream): Log {
+/** Rewrites the message of a line, and that of its error. */
+export type Rewrite = (message: string) => string
+
+export function createLog(
+  level: string,
+  destination: DestinationStream,
+  rewrite: Rewrite = (message) => message,
+): Log {
   return pino(
     {
       level,
       base: null,
       timestamp: times(),
       formatters: { level: (label) => ({ level: label }) },
-      serializers: { err: describe },
+      serializers: { msg: rewrite, err: (error: unknown) => describe(error, rewrite) },
     },
     destination,
   )
@@ -52,7 +59,10 @@ export const MAX_UNREAD = 16 * 1024 * 1024
  * If the log cannot be written (its reader is gone or hangs, or the disk is full), lines are dropped
  * and the proxy keeps running.
  */
-export function stdoutLog(level: string): { log: Log; flush: () => Promise<void> } {
+export function stdoutLog(
+  level: string,
+  rewrite?: Rewrite,
+): { log: Log; flush: () => Promise<void> } {
   // Reading `process.stdout` makes Node open it, and a pipe then no longer blocks. If nobody read a
   // blocking pipe, a write would hold its thread forever and keep the process from exiting.
   const dest = process.stdout.fd
@@ -91,12 +101,12 @@ export function stdoutLog(level: string): { log: Log; flush: () => Promise<void>
         resolve()
       })
     })
-  return { log: createLog(level, lines), flush }
+  return { log: createLog(level, lines, rewrite), flush }
 }
 
 /** An error as the log shows it: its message and its code, without the stack. */
-function describe(error: unknown): unknown {
+function describe(error: unknown, rewrite: Rewrite): unknown {
   if (!(error instanceof Error)) return error
   const code = 'code' in error ? error.code : undefined
-  return { type: error.name, message: error.message, code }
+  return { type: error.name, message: rewrite(error.message), code }
 }

@@ -2,10 +2,8 @@
  * The configuration file of a running proxy. A change applies only with a reload, so the proxy warns of it. The file is
  * polled, because Kubernetes replaces a mounted ConfigMap by swapping a symbolic link in its path.
  */
-import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { quoted } from '../base/shell.ts'
 import type { Reloaded } from '../diagnostics/views.ts'
 import type { Conditions } from '../base/conditions.ts'
 import { asError } from '../base/errors.ts'
@@ -26,7 +24,6 @@ const NO_FILE =
 export class ConfigFile {
   readonly #flags: SettingFlags
   readonly #path: string | undefined
-  readonly #command: string
   /** What the start or the last reload has read, including settings that need a restart. */
   #applied: Config
   /** The text that was last compared with `#applied`, and what it has loaded as. */
@@ -40,7 +37,6 @@ export class ConfigFile {
     this.#flags = flags
     this.#path = fileOf({ file: flags.config, env: process.env })
     this.#applied = config
-    this.#command = `fencing-proxy reload --data ${quoted(resolve(config.data))}`
   }
 
   /** An invalid configuration changes nothing. */
@@ -125,7 +121,7 @@ export class ConfigFile {
     conditions.raise(
       'configChanged',
       { event: 'config_changed', file, ...(!loaded.ok && { mistakes: content }) },
-      `the configuration file differs from the settings in use; ${remedy} run: ${this.#command}`,
+      `the configuration file differs from the settings in use; ${remedy} run: fencing-proxy reload`,
       { cause: `the file ${file} differs from the settings in use${errors}` },
     )
   }

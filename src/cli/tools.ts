@@ -10,6 +10,7 @@ import { tuneV8 } from '../base/v8.ts'
 import { version } from '../base/version.ts'
 import type { Host } from './host.ts'
 import { openLog } from './log.ts'
+import { completeCommands, type Place } from './place.ts'
 import { loadStoreSettings } from './settings.ts'
 
 export function addToolCommands(program: Command, host: Host): void {
@@ -30,19 +31,25 @@ export function addToolCommands(program: Command, host: Host): void {
     log: (level) => openLog(host, level),
     serve: (start) => serveInjector(host, start),
   })
+  let place: Place = {}
+  program.hook('preAction', (_, command) => void (place = command.opts()))
+  const completing: Host = {
+    ...host,
+    say: (message) => say(completeCommands(message, place)),
+    fail: (status, message) => fail(status, message && completeCommands(message, place)),
+  }
   const storeHost: StoreHost = {
+    ...completing,
     load(config, data) {
       exitOnSignal()
       return loadStoreSettings(host, config, data)
     },
     print: (text) => void process.stdout.write(text),
-    say,
-    fail,
   }
   addStoreCommand(program, storeHost)
   addRestoreCommand(program, storeHost)
-  addResetCommand(program, host)
-  addPruneCommand(program, host)
+  addResetCommand(program, completing)
+  addPruneCommand(program, completing)
 }
 
 /** These lay out text for a terminal, and the library that measures it is slow to load. */

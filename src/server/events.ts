@@ -65,7 +65,7 @@ export function reportReplica(metrics: Metrics, log: Log, refusals: ThrottledLog
     halted() {
       log.error(
         { event: 'marks_lost' },
-        'the store has lost marks: every replica refuses writes. Give the workers and token.max a new generation, and then run "fencing-proxy store resume"',
+        'the store has lost marks: every replica refuses writes. Give the workers and token.max a generation N above that of every token so far, and then run: fencing-proxy store resume --generation N',
       )
     },
   }

@@ -21,9 +21,9 @@ const EMPTY = {
 
 const REFUSALS: Readonly<Record<Refused['refused'], string>> = {
   evicted: 'the same command has begun elsewhere, or this one stalled; run it again',
-  lost: 'the shared store has lost data that it had acknowledged; check its servers, then run "fencing-proxy store resume"',
+  lost: 'the shared store has lost data that it had acknowledged; check its servers, then run "fencing-proxy store resume --generation N", with N above the generation of every token so far',
   halted:
-    'the shared store has lost marks, and refuses commits until you run "fencing-proxy store resume"',
+    'the shared store has lost marks, and refuses commits until you run "fencing-proxy store resume --generation N", with N above the generation of every token so far',
 }
 
 /** A replicated store may need several seconds to elect a new leader. */

@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readdir } from 'node:fs/promises'
+import { mkdir, readdir, writeFile } from 'node:fs/promises'
+import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { request, startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
-import { startProgram } from '../support/program.ts'
+import { runProgram, startProgram } from '../support/program.ts'
 import { startAdminSocket } from './admin-socket.ts'
 import { CLI } from '../support/built.ts'
 
@@ -100,4 +101,44 @@ test('a reader that has seen enough ends the command quietly, and a signal leave
   backup.kill('SIGTERM')
   assert.deepEqual(await ended, [143, null])
   assert.deepEqual(await readdir(folder), ['admin.sock'])
+})
+
+test('the help begins with serve, run and status, and has every command in a group', async () => {
+  const { stdout } = await shell('fencing-proxy --help', '.')
+  const [, first = ''] = stdout.split(/^(?:Options|Main commands|Configuration):$/m).slice(1)
+  assert.deepEqual(first.match(/(?<=^ {2})\w+/gm), ['serve', 'run', 'status'])
+  assert.doesNotMatch(stdout, /^Commands:/m)
+})
+
+test('the commands in the log and in the errors of a start work as printed, in any directory', async (t) => {
+  const upstream = await startUpstream(t)
+  const elsewhere = await temporaryFolder(t)
+  const folder = path.join(await temporaryFolder(t), "the proxy's")
+  await mkdir(folder)
+  const store = path.join(folder, 'marks.db')
+  const circumstances = { folder, settings: { store: { path: store }, fence: { settle: '100ms' } } }
+  const follow = async (message: string, printed: RegExp, placeholder: RegExp, value: string) => {
+    const [command] = printed.exec(message) ?? assert.fail(message)
+    const { code, stderr } = await shell(command.replace(placeholder, value), elsewhere)
+    assert.equal(code, 0, stderr)
+    return stderr
+  }
+  const first = await startProgram(t, upstream.url, circumstances)
+  await write(first.port, 41)
+  await shell('rm marks.db', folder)
+  await until(() => first.events('store_warning').length > 0, 'it notices')
+  const warning = String(first.events('store_warning')[0]?.['msg'])
+  await follow(warning, /fencing-proxy backup .*FILE/, /FILE$/, 'copy.db')
+  await write(first.port, 42)
+  await first.kill()
+
+  await writeFile(store, '')
+  const failed = await runProgram(t, upstream.url, circumstances)
+  assert.equal((await failed.ended).code, 1)
+  const restored = await follow(failed.stderr, /fencing-proxy restore .*FILE/, /FILE$/, 'copy.db')
+  await follow(restored, /fencing-proxy store resume .*N$/m, /N$/, '1')
+
+  const last = await startProgram(t, upstream.url, circumstances)
+  assert.equal((await write(last.port, 41)).status, 409)
+  assert.deepEqual(await readdir(elsewhere), ['copy.db'])
 })

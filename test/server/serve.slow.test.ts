@@ -50,7 +50,8 @@ describe('start', { concurrency: 2 }, () => {
     const [created] = first.events('store_created')
     assert.equal(created?.['level'], 'warn')
     assert.equal(created['path'], path.join(folder, 'fence.db'))
-    assert.match(String(created['msg']), /marks are lost/)
+    assert.match(String(created['msg']), /expected at a first start.*stale tokens/)
+    assert.equal(first.stderr, '', 'only a terminal gets plain lines')
     first.child.kill('SIGTERM')
     assert.equal((await first.ended).code, 0)
 

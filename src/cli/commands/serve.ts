@@ -1,5 +1,8 @@
 /** `fencing-proxy serve`: runs the proxy until a signal or a failure, and reloads its configuration on request. */
+import { isatty } from 'node:tty'
+import { describeLaunch } from '../../admin/queries/launch.ts'
 import { tuneV8 } from '../../base/v8.ts'
+import type { Config } from '../../config/config.ts'
 import { ListenError, takeInheritedSockets } from '../../http/net/sockets.ts'
 import { StartError } from '../../server/errors.ts'
 import { serve, type Running } from '../../server/serve.ts'
@@ -7,6 +10,8 @@ import { ConfigFile } from '../config-file.ts'
 import type { Host } from '../host.ts'
 import { invocationOf } from '../invocation.ts'
 import { openLog } from '../log.ts'
+import { describeStart } from '../output/start.ts'
+import { completeCommands } from '../place.ts'
 import { loadSettings, reportConfigErrors, type SettingFlags } from '../settings.ts'
 
 export async function runServe(host: Host, flags: SettingFlags): Promise<void> {
@@ -19,30 +24,42 @@ export async function runServe(host: Host, flags: SettingFlags): Promise<void> {
     return
   }
 
-  const file = new ConfigFile(flags, loaded.config)
+  const { config } = loaded
+  const invocation = invocationOf(flags, process.env)
+  const isStoreElsewhere = !describeLaunch(invocation, config).storeFlags.includes('--data')
+  const place = { config: invocation.file, data: config.data, isStoreElsewhere }
+  const complete = (message: string) => completeCommands(message, place)
+  const file = new ConfigFile(flags, config)
   let proxy: Running
   try {
     const starting: Promise<Running> = serve(
-      loaded.config,
-      { log: (level) => openLog(host, level) },
+      config,
+      { log: (level) => openLog(host, level, complete) },
       takeInheritedSockets(process.env, process.pid),
       async () => file.reload(await starting),
-      invocationOf(flags, process.env),
+      invocation,
     )
     proxy = await starting
   } catch (error) {
     if (!(error instanceof StartError || error instanceof ListenError)) throw error
-    return exit('failed', error.message)
+    return exit('failed', complete(error.message))
   }
   tuneV8()
   hooks.halt = () => proxy.halt()
   hooks.reload = () => void file.reload(proxy)
   if (isReloadDue) hooks.reload()
   void file.watch(proxy)
+  if (isatty(2)) void sayStart(host, config, proxy)
 
   const failure = await Promise.race([host.stopSignal, proxy.died])
-  if (failure instanceof Error) return exit('failed', failure.message)
+  if (failure instanceof Error) return exit('failed', complete(failure.message))
   const end = await Promise.race([proxy.close(), proxy.died])
-  if (end instanceof Error) return exit('failed', end.message)
-  return end.clean ? exit('clean') : exit('failed', end.why)
+  if (end instanceof Error) return exit('failed', complete(end.message))
+  return end.clean ? exit('clean') : exit('failed', complete(end.why))
+}
+
+async function sayStart({ hooks, say }: Host, config: Config, proxy: Running): Promise<void> {
+  // The log may be in the same terminal, and these lines should follow it.
+  await hooks.flushLog?.()
+  for (const line of describeStart(config, proxy.addresses)) say(line)
 }

@@ -130,7 +130,7 @@ function describeRestored(restored: Restored, file: string, path: string): strin
   return [
     ...result,
     `LOST: marks that rose${time}. If tokens come from elsewhere than the proxy's leases, old owners of these scopes can write until newer ones have`,
-    'to lock them out, the workers and token.max need a new generation N, above that of every token so far. Before you start the proxy, run with the same --config or --data: fencing-proxy store resume --generation N',
+    'to lock them out, the workers and token.max need a new generation N, above that of every token so far. Before you start the proxy, run: fencing-proxy store resume --generation N',
     // With only --data, the command does not know the proxy's settings.
     'if the proxy runs with legacy: [bare-tokens], its leases are affected too: old holders can write, and lost tokens are issued again. That command ends both',
   ]

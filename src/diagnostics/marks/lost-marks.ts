@@ -49,8 +49,7 @@ const OF_CHANGES = OF_MARKS.filter((event) => event !== 'write')
 /** With a shared store, each `status` reads this many marks. */
 const SAMPLED_SCOPES = 20
 
-const RECOVERY =
-  'To lock old owners out, give the workers and token.max a new generation, and then run "fencing-proxy store resume"; "fencing-proxy status" has the steps'
+const RECOVERY = '"fencing-proxy status" has the steps that lock old owners out'
 
 /** Times are ms since 1970. One call at a time. The methods reject if the store or the history fails. */
 export class LostMarksCheck {

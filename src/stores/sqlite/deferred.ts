@@ -25,9 +25,9 @@ const TRY_AGAIN_MS = 1_000
 
 const SILENT = 'the disk of the store does not respond; check the disk and the kernel log'
 
-/** The warning for a newly created store. */
+/** A first start looks the same as the loss of the whole data directory, so this has to be a warning. */
 export const IS_NEW =
-  'a new store was created, without marks. If there was a store before, its marks are lost'
+  'created a new store, as expected at a first start. If this is not the first, check the path and its volume, because a new store accepts stale tokens'
 
 interface Opened extends EmbeddedStore {
   readonly created: boolean

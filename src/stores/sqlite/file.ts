@@ -49,7 +49,8 @@ export const MODE = 0o600
 
 // No remedy may lead to a new store: it has no marks, so stale writes would pass.
 const RESTORE = 'restore a backup (fencing-proxy restore FILE)'
-const THEN_RESUME = 'and then lock old owners out (fencing-proxy store resume --generation N)'
+const THEN_RESUME =
+  'and then lock old owners out with a new generation N (fencing-proxy store resume --generation N)'
 const CHECK_PATH = 'check the path (--data, store.path), and that its volume is mounted'
 
 /** Why a store file cannot be opened, other than a disk error. */
@@ -283,7 +284,7 @@ function incomplete(path: string, what: string): StoreFileError {
 function mismatched(path: string): StoreFileError {
   return new StoreFileError(
     'mismatched',
-    `the store ${path} and ${walOf(path)} do not belong together, and are left as they are: they are from different times or different stores, so marks would be lost. Copy the files of the stopped proxy again, into an empty folder, or ${RESTORE}. Moving the -wal away discards its marks. If you know that ${path} is the latest, and was copied after a stop, move its -wal away, and that of history.db too`,
+    `the store ${path} and ${walOf(path)} do not belong together, and are left as they are: they are from different times or different stores, so marks would be lost. Copy the files of the stopped proxy again, into an empty folder, or ${RESTORE}. Moving the -wal away discards its marks, so stale writes could pass. If you know that ${path} is the latest, and was copied after a stop, move its -wal away, and that of history.db too`,
   )
 }
 

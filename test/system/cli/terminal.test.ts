@@ -4,8 +4,9 @@ import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test } from 'node:test'
 import { CLI } from '../../support/built.ts'
-import { startUpstream, temporaryFolder, until } from '../../support/harness.ts'
+import { request, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
+import { startProgram } from '../../support/program.ts'
 
 const skip = lacking(['/usr/bin/python3'], 'python3')
 
@@ -55,5 +56,37 @@ print('ended', flush=True)
     await until(() => said.split('\n').length === 3, 'it has stopped')
     // Its exit code says nothing: Node itself fails at the end, where it resets the terminal.
     assert.match(await readFile(log, 'utf8'), /"event":"stopped","clean":true/)
+  },
+)
+
+test(
+  'in a terminal, serve prints three plain lines, and the log stays JSON',
+  { skip },
+  async (t) => {
+    const upstream = await startUpstream(t)
+    // The program takes this process, with a terminal as its standard error. A child copies what that shows.
+    const script = `
+import os, pty, sys
+terminal, device = pty.openpty()
+if os.fork() == 0:
+    os.close(device)
+    try:
+        while os.write(2, os.read(terminal, 4096)): pass
+    finally:
+        os._exit(0)
+os.dup2(device, 2)
+os.execv(sys.argv[1], sys.argv[1:])
+`
+    const command = ['python3', '-c', script, process.execPath, CLI]
+    const program = await startProgram(t, upstream.url, { command })
+    await until(() => program.stderr.split('\n').length > 3, 'the lines are there')
+    assert.deepEqual(program.stderr.split('\r\n'), [
+      `fencing-proxy: listening for HTTP on 127.0.0.1:${program.port}, in front of ${upstream.url}`,
+      'fencing-proxy: fencing writes to /jobs/{job}/**',
+      `fencing-proxy: the web UI is at http://127.0.0.1:${program.adminPort}`,
+      '',
+    ])
+    assert.equal((await request(program.adminPort, { path: '/overview' })).status, 200)
+    assert.equal(program.events('started').length, 1)
   },
 )
