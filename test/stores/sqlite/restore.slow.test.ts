@@ -397,7 +397,7 @@ describe('a proxy with its backup', () => {
       fence: { settle: '1s' },
     }
     const cases: [object, RegExp][] = [
-      [{ type: 'postgres' }, /PostgreSQL.* pg_restore .*store resume --generation N/],
+      [{ type: 'postgres' }, /PostgreSQL.* pg_restore .*store resume --config \S+ --generation N/],
       [
         { type: 'etcd', endpoints: ['http://h:1'] },
         /etcd.* etcdutl snapshot restore.*store resume/,

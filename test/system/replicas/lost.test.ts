@@ -45,7 +45,10 @@ async function loseMarks(
 
   for (const replica of [a, b]) {
     await until(() => replica.events('marks_lost').length > 0, 'it notices', 30_000)
-    assert.match(String(replica.events('marks_lost')[0]?.['msg']), /fencing-proxy store resume/)
+    assert.match(
+      String(replica.events('marks_lost')[0]?.['msg']),
+      /fencing-proxy store resume --config \S+ --generation N$/,
+    )
     // Whoever remembers the mark may say that it is stale.
     assert.notEqual((await write(replica.port, 42)).status, 200)
     assert.equal((await write(replica.port, 46)).status, 503)
