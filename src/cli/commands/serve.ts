@@ -26,7 +26,8 @@ export async function runServe(host: Host, flags: SettingFlags): Promise<void> {
 
   const { config } = loaded
   const invocation = invocationOf(flags, process.env)
-  const isStoreElsewhere = !describeLaunch(invocation, config).storeFlags.includes('--data')
+  const { storeFlags = [] } = describeLaunch(invocation, config)
+  const isStoreElsewhere = !storeFlags.includes('--data')
   const place = { config: invocation.file, data: config.data, isStoreElsewhere }
   const complete = (message: string) => completeCommands(message, place)
   const file = new ConfigFile(flags, config)

@@ -29,7 +29,8 @@ interface Listed {
 async function listed(at: readonly string[] = []): Promise<Listed[]> {
   const help = await cli(...at, '--help')
   const part = (title: string) => new RegExp(`^${title}:\n((?:  .*\n)*)`, 'm').exec(help)?.[1] ?? ''
-  const commands = [...part('Commands').matchAll(/^ {2}([a-z]+)/gm)].map(([, name = '']) => name)
+  const groups = ['Commands', 'Main commands', 'Configuration', 'Scopes', 'Store', 'Help']
+  const commands = groups.flatMap((title) => part(title).match(/(?<=^ {2})[a-z]+/gm) ?? [])
   const options = [...part('Options').matchAll(/^ {2}(?:(-\w), )?(--[a-z-]+)/gm)].flatMap(
     ([, short, long = '']) => (short === undefined ? [long] : [short, long]),
   )
