@@ -44,7 +44,7 @@ const COMMANDS: readonly (readonly [command: string, ...shows: RegExp[]])[] = [
   ['fencing-proxy show /jobs/17', /a write of worker-b[^]*restart the API[^]*Do not restart/],
   ['fencing-proxy release /jobs/204 1', /worker-x has ended/],
   ['fencing-proxy status', /stale token/],
-  ['fencing-proxy status', /New owners wait in \w+ scope/, /What to do/],
+  ['fencing-proxy status', /New owners are blocked in \w+ scope/, /What to do/],
   ['fencing-proxy history --since 1h --event outcome_unknown', /\/jobs\/202 .* reset$/m],
   ['fencing-proxy history --since 1h --event stale_write', /\/jobs\/88 .*stale_write ×4/],
   ['openssl x509 -noout -enddate -in /run/secrets/tls.crt', /^notAfter=/],
@@ -92,7 +92,7 @@ describe('in an incident', () => {
       const browser = await startBrowser()
       t.after(() => browser.close())
       const { page, end } = await visit(browser, incident.adminUrl)
-      await page.getByRole('heading', { name: /^New owners wait in/ }).waitFor()
+      await page.getByRole('heading', { name: /^New owners are blocked in/ }).waitFor()
       for (const [scope, verdict, advice] of DIAGNOSES) {
         await page.getByRole('link', { name: scope }).first().click()
         const diagnosis = page.locator('article')

@@ -39,8 +39,9 @@ export async function readStatus(
 
 function format(overview: Overview, { json, verbose, screen, again }: Options): string {
   if (json) return `${sanitizedJson(overview)}\n`
-  if (verbose) return showStatus(describeStatus(overview), again, screen)
+  const full = showStatus(describeStatus(overview), again, screen)
+  if (verbose) return full
   const short = showStatus(summarizeStatus(overview), again, screen)
-  const hasMore = overview.findings.length > 0
+  const hasMore = overview.findings.length > 0 && full !== short
   return hasMore ? `${short}\nMore: ${again('fencing-proxy status --verbose')}\n` : short
 }

@@ -112,7 +112,7 @@ interface Failed extends Judged {
   readonly replica?: string | undefined
 }
 
-/** The recent writes do not mostly work. These fields are absent in `api_unreachable`, and in 0.3.0. */
+/** The recent writes do not mostly work. These fields are absent in `api_unreachable`, if the API has rejected all observed writes, and in 0.3.0. */
 interface FailedWrites extends Failed {
   /** `count` of so many recent writes have not worked. */
   readonly writes?: number | undefined

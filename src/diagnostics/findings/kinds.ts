@@ -49,7 +49,7 @@ export const KINDS: { readonly [Name in Finding['kind']]: Kind<Finding & { kind:
   modes_differ:           { judgedBy: 'status',  inShow: 'all',       describe: sources.describeSettings },
   stale_forwarded:        { judgedBy: 'replica', inShow: 'statement', describe: refusals.describeUnordered },
   writes_overlapped:      { judgedBy: 'replica', inShow: 'statement', describe: refusals.describeUnordered },
-  invalid_requests:       { judgedBy: 'replica', inShow: 'all',       describe: clients.describeInvalid },
+  invalid_requests:       { judgedBy: 'replica', inShow: 'all',       describe: clients.describeInvalid, repeats: clients.repeatsLeases },
   not_enforcing:          { judgedBy: 'replica', inShow: 'all',       describe: enforcing.describeNotEnforcing },
   no_route:               { judgedBy: 'replica', inShow: 'nothing',   describe: refusals.describeListed },
   refusals:               { judgedBy: 'replica', inShow: 'statement', describe: refusals.describeListed, repeats: refusals.repeatsRefused },

@@ -252,7 +252,7 @@ function sendToken({ who, patterns, launch, leases }: Facts): Advice {
   const placeholders = [
     '{url} stands for the URL of the API.',
     ...(leases ? [] : ['Take TOKEN from your lock service.']),
-    ...(name === 'NAME' ? [nameAllowed(patterns)] : []),
+    ...(name === 'NAME' ? [`NAME is its lock. ${nameAllowed(patterns)}`] : []),
   ]
   return {
     what: `Make ${who} send a token: start the job like this. ${placeholders.join(' ')}`,

@@ -160,7 +160,7 @@ function describeLostWork(headline: Finding | undefined, { refused }: Overview):
     const cause = leases > 0 ? 'a stale token or a held lease' : 'a stale token'
     const was = writes + leases === 1 ? 'was' : 'were'
     sentences.push(
-      `Within 26 hours, ${listNames(counts)} ${was} refused for another reason than ${cause}.`,
+      `Within 26 hours, ${listNames(counts)} ${was} refused for a reason other than ${cause}.`,
     )
   }
   const listed = listFirst(

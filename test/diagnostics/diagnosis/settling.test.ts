@@ -25,7 +25,7 @@ test('a settle of a minute counts down, and a much longer one is a warning', () 
   assert.equal(group.scopes[0]?.text, 'worker-q, in 45 s')
   const long = { ...AFTER_504, settling: [{ token: '12', until: iso('03:30:00') }] }
   const { severity, title } = summaryOf(concluded({ ...CALM, busy: [long] }))
-  assert.deepEqual([severity, title], ['warning', 'New owners wait in one scope.'])
+  assert.deepEqual([severity, title], ['warning', 'New owners are blocked in one scope.'])
 })
 
 test('the verdict explains how a write with a response can still be settling', () => {

@@ -30,12 +30,12 @@ const lines = (overview: Overview) => {
 
 const HEALTHY = `5,000 writes have passed the fence since ${zonedTime(NOW - 3_600_000, NOW)}.`
 
-const ALLOWED = "they wait for older writes or for a silent holder's lease."
+const ALLOWED = "older writes or a silent holder's lease block them."
 
 describe('the first thing to read', () => {
   it('is the long waits, and then the short ones', () => {
     assert.deepEqual(lines(INCIDENT), [
-      'New owners wait in two scopes.',
+      'New owners are blocked in two scopes.',
       `In /jobs/204 and /jobs/17, ${ALLOWED}`,
       'Long waits',
       '  /jobs/17: worker-c has waited for 4 min 34 s',
@@ -107,7 +107,7 @@ describe('the first thing to read', () => {
     assert.deepEqual(lines({ ...INCIDENT, trouble }).slice(0, 3), [
       'The store cannot be used.',
       'The store cannot commit: the disk is full.',
-      'New owners wait in two scopes.',
+      'New owners are blocked in two scopes.',
     ])
     const replicas = [{ address: '10.0.0.8:8080', trouble: 'does not respond' }]
     assert.deepEqual(lines({ ...CALM, replicas }).slice(0, 2), [
@@ -195,7 +195,7 @@ describe('the first thing to read', () => {
   it('does not say how many wait if it does not know', () => {
     const busy = Array.from({ length: 100 }, (_, i) => ({ ...SILENT, scope: `/jobs/${i}` }))
     assert.deepEqual(lines({ ...INCIDENT, busy }).slice(0, 2), [
-      'New owners wait in 100 or more scopes.',
+      'New owners are blocked in 100 or more scopes.',
       `In /jobs/0, /jobs/1, /jobs/2 and others, ${ALLOWED}`,
     ])
   })

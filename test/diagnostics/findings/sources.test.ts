@@ -37,6 +37,24 @@ function reporting(report: Partial<ReplicaReport>): Evidence {
   return { ...CALM, reports: [OWN, { ...OWN, replica: 'b', ...report }] }
 }
 
+test('the code decides, whatever the sentence says', () => {
+  for (const [storeCode, seconds] of [
+    ['error', 0],
+    ['marks_lost', 0],
+    ['silent', 0],
+    ['slow', 10],
+    ['start', 10],
+    ['handover', 30],
+    ['stop', Infinity],
+  ] as const) {
+    for (const storeTrouble of ['any words', STARTS])
+      assertTolerated(reporting({ storeTrouble, storeCode }), 'store_failing', seconds)
+  }
+  const slow = reporting({ historyTrouble: 'any words', historyCode: 'slow' })
+  assertTolerated(slow, 'history_unreadable', 10)
+})
+
+// The tests below have the sentences of 0.3.0 and 0.4.0, which send no code.
 test('an error of the store needs action at once, a delay after ten seconds, and a stop never', () => {
   for (const [storeTrouble, seconds] of [
     [`${REFUSES} the disk is full`, 0],

@@ -10,7 +10,7 @@ const FLAGS = { observe: true, declare: NAMES }
 const READER = { path: '/runs/search', methods: ['POST'], mode: 'pass' }
 
 const observe = (t: TestContext) => stage(t, { routes: undefined }, FLAGS)
-const status = async (it: Stage) => (await it.run('status')).text
+const status = async (it: Stage) => (await it.run('status --verbose')).text
 
 /** With a name, the write has a token. */
 function send(it: Stage, line: string, userAgent: string, name?: string) {
@@ -22,7 +22,7 @@ test('a writer without a token may need no fence, and is never offered a route t
   const it = await observe(t)
   await send(it, 'POST /api/v2/alerts', 'Prometheus/2.42.0')
   const text = await status(it)
-  assert.match(text, /anything that a job under a lock changes\? If not, .* at the API directly/)
+  assert.match(text, /anything that a job under a lock changes, point it at the API directly/)
   assert.match(text, /"Writers that need no fence"/)
   assert.doesNotMatch(text, /: pass/)
 })
@@ -79,7 +79,8 @@ test('status does not advise to enforce while the API rejects every write with a
   await it.restart()
   await send(it, 'POST /runs/status403', 'job', 'maintenance')
   const text = await status(it)
-  assert.match(text, /4 writes would have passed, but the API has answered none below 400.*--host/)
+  assert.match(text, /4 writes would have passed, but the lowest status of the API was 403/)
+  assert.match(text, /set upstream.host to .* such as 127.0.0.1:\d+\. .*--host ADDRESS/)
   assert.doesNotMatch(text, /without --observe/)
 
   await send(it, 'POST /runs/create', 'job', 'maintenance')
@@ -98,7 +99,7 @@ test('if a flag replaces the routes of the file, status says so, and keeps them'
   for (const line of ['POST /graphql', 'POST /runs/search']) {
     assert.equal((await send(it, line, 'reader')).status, 428)
     const text = await status(it)
-    assert.match(text, /at the end of routes in \/etc\/fencing.yaml.*--declare replaces the routes/)
+    assert.match(text, /at the end of routes in \/etc\/fencing.yaml.*--declare replaces them/)
     assert.match(text, /declare: \['maintenance', .*\n.*\n.* serve --config \/etc\/fencing.yaml\n/)
     assert.doesNotMatch(text, /routes:/)
   }
@@ -118,7 +119,7 @@ test('a file with routes gets its names in the file, and keeps those that it has
 test('a name that is not allowed may be a typo', async (t) => {
   const it = await observe(t)
   await send(it, 'POST /silences', 'job', 'maintenence')
-  assert.match(await status(it), /missing or not allowed.*maintenance and .*spelling.*--declare/)
+  assert.match(await status(it), /send an allowed name.*maintenance and .*spelling.*--declare/)
   await it.restart({ routes: [{ path: '/**', declare: NAMES }] }, { observe: true })
   assert.match(await status(it), /spelling.*add it to declare in \/etc\/fencing.yaml/)
 })

@@ -105,7 +105,8 @@ async function createUser(t: TestContext) {
     type,
     others: `--upstream ${api.url} --listen 127.0.0.1:${port} --admin 127.0.0.1:0 --data "${data}"`,
     config: () => current().config,
-    status: async () => (await command(['status', '--data', data])).output,
+    status: async (...flags: string[]) =>
+      (await command(['status', ...flags, '--data', data])).output,
     async start(line: string) {
       await proxy?.running.close()
       const typed = type(line)
@@ -239,7 +240,8 @@ async function follow(t: TestContext, [start, file]: [string, string?], story: S
     for (const line of writes) statuses.push(await job.send(line, await job.own(line)))
     for (const line of reads) statuses.push(await job.send(line))
     const isPassing = statuses.every((status) => status === 200)
-    const status = await user.status()
+    // While the proxy observes, the short form has every step of the usual way.
+    const status = await user.status(...(prefersPaths || isEnforcing() ? ['--verbose'] : []))
     assert.doesNotMatch(status, /\bsafe\b|secret|(Does|Do|and|,) POST \/experiments/)
     if (isPassing && isEnforcing()) break
     assert.ok(round < 9, status)

@@ -39,7 +39,10 @@ test('status says that invalid requests are refused even while observing', async
   await it.send('PUT /jobs/17/state', 1)
   await sendRaw(it, UNENCODED)
   await it.expect('warning not_enforcing', 'warning invalid_requests')
-  assert.doesNotMatch((await it.run('status')).text, /refused none/)
+  assert.match(
+    (await it.run('status')).text,
+    /^Not enforcing yet.* 1 write was refused for a reason/,
+  )
   it.assertOutput('invalid')
 })
 

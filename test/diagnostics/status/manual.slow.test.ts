@@ -10,7 +10,7 @@ async function assertShown(it: Stage, heading: string, exitCode: number): Promis
   await assertTranscript(section('docs/operate/status.md', heading), async (command) => {
     const { code, text } = await it.run(command.replace('fencing-proxy ', ''))
     assert.equal(code, exitCode)
-    return text
+    return text.replaceAll(` --data ${it.data}`, '')
   })
 }
 

@@ -26,7 +26,7 @@ async function withWrongMark(t: TestContext) {
 
 async function assertOnlyTheMarkIsBlamed(it: Stage) {
   await it.expect('action mark_too_high', 'warning not_enforcing')
-  for (const line of ['status', 'show /jobs/17']) {
+  for (const line of ['status --verbose', 'show /jobs/17']) {
     const { text } = await it.run(line)
     assert.match(text, /mark seems too high[^]*fencing-proxy reset .*--yes \/jobs\/17 TOKEN/)
     assert.doesNotMatch(text, BLAME)
@@ -38,8 +38,13 @@ async function assertOnlyTheMarkIsBlamed(it: Stage) {
 
 /** Runs the printed command. */
 async function reset(it: Stage, token: number) {
-  const [, printed = ''] = /^ +fencing-proxy (reset .*)/m.exec((await it.run('status')).text) ?? []
-  const args = printed.replace('TOKEN', String(token)).split(' ')
+  const [, printed = ''] =
+    /^ +fencing-proxy (reset .*)/m.exec((await it.run('status --verbose')).text) ?? []
+  // The staged proxy only claims to have this file.
+  const args = printed
+    .replace(' --config /etc/fencing.yaml', '')
+    .replace('TOKEN', String(token))
+    .split(' ')
   // The history orders the reset and the writes by their times, so the command needs the test's clock.
   const clock = () => `--import=data:text/javascript,Date.now=()=>${Date.now()}`
   await it.restart({}, OBSERVE, () =>

@@ -28,7 +28,7 @@ for (const observe of [false, true]) {
     await send(it, 'DELETE /web2/locks/1', WEB2)
     await it.restart()
     await it.expect(...usual, 'warning names_conflict')
-    const { code, text } = await it.run('status')
+    const { code, text } = await it.run('status --verbose')
     assert.equal(code, 0)
     assert.match(text, /\/web1\/snapshots\/7 got PUT under backup-web1.*DELETE under backup-web2/)
     assert.match(text, /a sample[^]*Names in use\n.*\n +22 +backup-web2 .*\n +20 +backup-web1 /)
@@ -107,8 +107,8 @@ test('a narrow terminal shows a long finding and its remedy whole', async (t) =>
 test('names beyond the limits are counted', async (t) => {
   const it = await stage(t, DECLARED)
   for (let i = 0; i < 103; i++) await send(it, 'POST /backups', `backup-${i}`)
-  const { text } = await it.run('status')
-  assert.match(text, /\n +80 +\(80 more names in status --json\).*\n +3 +\(other names\)/)
+  const { text } = await it.run('status --verbose')
+  assert.match(text, /\n +80 +\(80 more names\).*\n +3 +\(other names\)/)
 })
 
 test('two programs at one address are told apart, however many paths one has', async (t) => {
@@ -142,7 +142,10 @@ test('a proxy that is not in trustedProxies is named until it is listed', async 
   await it.expect()
   await it.send('PUT /jobs/17')
   await it.expect('note refusals', 'note unlisted_proxy')
-  assert.match((await it.run('status')).text, /If 127.0.0.1 is your proxy, add it .*trustedProxies/)
+  assert.match(
+    (await it.run('status --verbose')).text,
+    /If 127.0.0.1 is your proxy, add it .*trustedProxies/,
+  )
   await it.reload({ trustedProxies: ['127.0.0.0/8'] })
   await it.send('PUT /jobs/17')
   await it.expect('note refusals')

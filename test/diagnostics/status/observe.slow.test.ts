@@ -71,7 +71,7 @@ test('history.db loses old paths while the proxy is idle, and keeps the totals f
   it.pass(50 * HOUR)
   await it.restart()
   const { text } = await it.run('status')
-  assert.match(text, /would have refused 1 of 1 write/)
+  assert.match(text, /would have refused 1 of 1 observed write/)
   assert.doesNotMatch(text, /alice/)
 })
 
@@ -88,7 +88,8 @@ test('with --declare, status says what each writer lacks, asks about reads, and 
   await it.restart()
   await it.send('POST /query', undefined, '10.0.0.4')
   await it.send('POST /runs/search', undefined, '10.0.0.4')
-  const { text } = await it.run('status')
+  await it.run('status')
+  const { text } = await it.run('status --verbose')
   assert.match(text, /'\/query', methods: \[POST\], declare: .*, missingToken: pass/)
   assert.match(text, /'\/runs\/search', methods: \[POST\], mode: pass/)
   assert.doesNotMatch(text, /without --observe/)

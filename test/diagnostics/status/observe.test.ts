@@ -28,6 +28,7 @@ test('every write that enforcing would refuse is listed with its reason, method,
     'action refusals',
   )
   await it.run('status')
+  await it.run('status --verbose')
   await it.run('show /jobs/17')
 
   const search = { path: '/jobs/search', mode: 'pass' }

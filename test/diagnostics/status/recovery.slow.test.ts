@@ -114,7 +114,7 @@ test('the printed recovery locks old owners out of every scope, known or not', a
   const second = await start('1000')
   await expectConditions(second, LOST)
   const { output } = await command(['status', '--data', folder])
-  assert.match(output, /workers[^]*token\.max[^]*fencing-proxy store resume/)
+  assert.match(output, /token\.max[^]*workers[^]*fencing-proxy store resume/)
   const [, printed = ''] = /^ +fencing-proxy (store resume .*)/m.exec(output) ?? []
 
   await stop(second)
@@ -132,7 +132,8 @@ test('a lock service that begins again at 1 gets a generation, and a reset only 
   it.pass(2 * HOUR)
   for (let token = 1; token <= 12; token++) await it.send('PUT /jobs/17/state', token)
   await it.expect('action mark_too_high', 'warning writes_refused')
-  for (const line of ['status', 'show /jobs/17']) {
+  assert.doesNotMatch((await it.run('status')).text, /reset/)
+  for (const line of ['status --verbose', 'show /jobs/17']) {
     const { text } = await it.run(line)
     const [before = ''] = text.split(/\breset\b/)
     assert.match(before, /generation/)

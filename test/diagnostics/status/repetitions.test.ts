@@ -49,7 +49,7 @@ test('once the API responds again, nothing advises to start it', () => {
   send(it, 20, { kind: 'unsent', why: 'unreachable' })
   assert.deepEqual(read(it.conclude()), {
     titles: ['The API cannot be reached.'],
-    advice: ['Start the API, or correct upstream.url.'],
+    advice: ['Correct this error, and send a request through the proxy.'],
   })
   send(it, 1, OK)
   assert.deepEqual(read(it.conclude()), {

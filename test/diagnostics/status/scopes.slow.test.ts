@@ -20,7 +20,7 @@ test('a change of owner under a long settle is a warning', async (t) => {
   await it.send('PUT /jobs/17/status202', 41)
   assert.equal((await it.send('PUT /jobs/17/state', 42)).status, 503)
   const { code, text } = await it.run('status')
-  assert.match(text, /^New owners wait in one scope\. /)
+  assert.match(text, /^New owners are blocked in one scope\. /)
   assert.doesNotMatch(text, /stuck/)
   assert.equal(code, 0)
 })

@@ -178,7 +178,7 @@ export function describeTimeLimit(finding: TimeLimit, _: Overview, now: number):
   if (kind === 'response_timeout') {
     return {
       title: "A write has outlasted responseTimeout, and can land after a newer owner's.",
-      text: `${write} got no response in ${limit}, ${ago(at, now)}, and no settle is set.`,
+      text: `${write} got no complete response in ${limit}, ${ago(at, now)}, and no settle is set.`,
       detail: ends,
       advice: [
         { what: `Raise upstream.responseTimeout, or set ${settle}, above the longest write.` },

@@ -76,6 +76,11 @@ export function describeInvalid(finding: InvalidRequests, _: Overview, now: numb
   }
 }
 
+/** Refused requests for a lease also count as invalid. */
+export function repeatsLeases({ count }: InvalidRequests, other: Finding): boolean {
+  return other.kind === 'leases_refused' && other.count === count
+}
+
 /** The streaks of the replicas add up, and a valid request at any of them ends all. */
 export function* judgeLeaseRefusals({ reports, now }: Recorded): Iterable<Finding> {
   const lastValidAt = latest(reports.map(({ records }) => records.leases.lastValidAt))

@@ -166,7 +166,7 @@ function findObstacle(
   const { observing, isPassing, unlistedUntil, withoutSuccess } = finding
   const needsAction = (kind: Finding['kind']) =>
     overview.findings.some((one) => one.kind === kind && one.severity === 'action')
-  const runAgain = [{ what: 'Then run the jobs, and look here again.' }]
+  const runAgain = [{ what: 'After each change, run the jobs, and look at status again.' }]
   if (needsAction('mark_too_high') || needsAction('locked_out'))
     return [{ what: 'Keep observing until the mark is corrected.' }]
   if (needsAction('no_route')) return runAgain

@@ -23,7 +23,7 @@ import type {
   WritesRefused,
 } from '../finding.ts'
 import type { Described } from '../wording.ts'
-import { findTrouble, HANDFUL, judgeRecentWrites, toFinding } from './writes.ts'
+import { findTrouble, HANDFUL, judgeRoutes, toFinding } from './writes.ts'
 
 /** The most recently used come first, and the count of all others last. Undefined if no route declares scopes. */
 export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | undefined {
@@ -55,7 +55,7 @@ export function judgeFailingNames(evidence: Recorded): Finding[] {
     return finding.count > HANDFUL || listed.has(name) ? { name, finding } : []
   })
   if (failing.length === 0) return []
-  const failingRoutes = new Set([...judgeRecentWrites(evidence)].flatMap(routesOf))
+  const failingRoutes = new Set([...judgeRoutes(evidence)].flatMap(routesOf))
   return failing
     .filter(({ finding }) => routesOf(finding).some((route) => !failingRoutes.has(route)))
     .map(({ name, finding }) => underName(finding, name, evidence))

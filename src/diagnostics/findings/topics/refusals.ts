@@ -252,14 +252,16 @@ export function describeListed(
 }
 
 function remedyRefusals(finding: Refusals, overview: Overview): Advice[] {
-  const { handling, reason, route, example, uncorrected } = finding
+  const { handling, reason, route, example, uncorrected, reads = [] } = finding
   if (handling === 'passed') return []
   const questions = askIfReads(finding, overview)
   if (questions.length > 0 && isReadOnly(example.method)) return questions
   if (uncorrected?.length === 0) return questions
   const who = uncorrected ? listFirst(uncorrected.map(nameWriter)) : nameWriters(finding)
   const request = nameRequest(uncorrected?.[0] ?? example)
-  return [...remedyFor(reason, { who, request, route, overview }), ...questions]
+  const remedies = remedyFor(reason, { who, request, route, overview })
+  const mayRead = reads.some((read) => nameRequest(read) === request)
+  return mayRead ? [...questions, ...remedies] : [...remedies, ...questions]
 }
 
 /** `writes_refused` has the same writes, and their remedy, unless some of them may only read. */

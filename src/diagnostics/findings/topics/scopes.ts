@@ -49,9 +49,9 @@ export function describeScopes(
       }
     case 'scopes_waiting':
       return {
-        title: `New owners wait in ${count}.`,
-        text: `In ${where}, they wait for older writes or for a silent holder's lease.`,
-        detail: 'The wait is long, but the settings allow it, and it ends by itself.',
+        title: `New owners are blocked in ${count}.`,
+        text: `In ${where}, older writes or a silent holder's lease block them.`,
+        detail: 'The settings allow that, and it ends by itself.',
         advice,
       }
     case 'mark_too_high':

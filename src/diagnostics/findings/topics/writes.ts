@@ -16,6 +16,7 @@ import {
 } from '../evidence.ts'
 import type { ApiFailing, Finding, WritesRefused } from '../finding.ts'
 import {
+  factsOf,
   FAILURES_IN_A_ROW,
   hasLasted,
   isFailingNow,
@@ -38,7 +39,33 @@ interface Trouble {
   readonly needsAction: boolean
 }
 
-export function* judgeRecentWrites(evidence: Recorded): Iterable<ApiFailing | WritesRefused> {
+export function judgeRecentWrites(evidence: Recorded): Finding[] {
+  const findings = [...judgeRoutes(evidence)]
+  const isApiBlamed = findings.some(({ kind }) => kind === 'writes_failing')
+  return isApiBlamed ? findings : [...findings, ...judgeRejections(evidence)]
+}
+
+/**
+ * An observed write without a token does not count against its route if the API rejects it, because scanners send
+ * such writes. But if no write has succeeded, the API may reject all that comes through the proxy.
+ */
+function* judgeRejections(evidence: Recorded): Iterable<Finding> {
+  const { now } = evidence
+  const records = routeRecords(evidence)
+  if (records.some(({ lastSuccessAt }) => isRecent(lastSuccessAt, now))) return
+  const rejected = records
+    .flatMap(({ route, mode, rejections }) =>
+      mode === 'observe' && rejections ? { route, ...rejections } : [],
+    )
+    .filter(({ until }) => isRecent(until, now))
+  const last = maxBy(rejected, ({ until }) => until)
+  if (last === undefined) return
+  const facts = factsOf({ ...streakOf(rejected), reason: last.reason })
+  const routes = unique(rejected.map(({ route }) => route))
+  yield { kind: 'writes_failing', severity: 'warning', routes, ...facts }
+}
+
+export function* judgeRoutes(evidence: Recorded): Iterable<ApiFailing | WritesRefused> {
   const routes = countedWrites(evidence)
   const all = inOrder(routes.flat())
   // An API that fails every write may fail only a few on each route.
@@ -271,15 +298,19 @@ function nameWrites({ name }: ApiFailing | WritesRefused): string {
   return name === undefined ? 'Writes' : `The writes of ${readable(name)}`
 }
 
-/** `None of the last 200 writes to /jobs has worked: 200 were stale, the last 1 s ago.` 0.3.0 counts only failures in a row. */
+/** `None of the last 200 writes to /jobs has worked: 200 were stale, the last 1 s ago.` */
 function describeCounts(finding: ApiFailing | WritesRefused, where: string, now: number): string {
-  const which = finding.name === undefined ? where : 'under that name'
-  const { count, until, reason, writes = count, reasons = [{ reason, count }] } = finding
+  const { count, until, reason, writes = count, reasons, name } = finding
+  const which = name === undefined ? where : 'under that name'
+  const say = (counts: string) => sentence(`${atReplica(finding)}${counts} ${ago(until, now)}`)
+  if (writes === 1) return say(`the last write ${which} ${describeFailure(reason, 1)},`)
   const last = `the last ${thousands(writes)} writes ${which}`
   const share =
     count === writes
       ? `none of ${last} has worked`
       : `${thousands(count)} of ${last} have not worked`
+  // Of failures in a row, only the last reason is known.
+  if (reasons === undefined) return say(`${share}: the last ${describeFailure(reason, 1)},`)
   const others = sumBy(reasons.slice(MAX_REASONS), (one) => one.count)
   const parts = [
     ...reasons
@@ -287,18 +318,14 @@ function describeCounts(finding: ApiFailing | WritesRefused, where: string, now:
       .map((one) => `${thousands(one.count)} ${describeFailure(one.reason, one.count)}`),
     ...(others > 0 ? [`${thousands(others)} failed otherwise`] : []),
   ]
-  const counts =
-    writes === 1
-      ? `the last write ${which} ${describeFailure(reason, 1)},`
-      : `${share}: ${listNames(parts)}, the last`
-  return sentence(`${atReplica(finding)}${counts} ${ago(until, now)}`)
+  return say(`${share}: ${listNames(parts)}, the last`)
 }
 
 const MAX_REASONS = 4
 
 const FAILURES: ReadonlyMap<string, string> = new Map([
   ['reset', 'lost the connection to the API'],
-  ['timeout', 'got no response in time'],
+  ['timeout', 'timed out'],
   ['unreachable', 'found no connection to the API'],
   ['missing', 'had no token'],
 ])

@@ -1,0 +1,90 @@
+/** By default, `status` tells each finding once, with the next step, and fits a terminal. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { command } from '../../cli/console.ts'
+import { HOUR, stage, type Stage } from './stage.ts'
+
+/** As a terminal of 80 columns shows it. Commands are not wrapped, but take as many lines. */
+async function inTerminal(it: Stage): Promise<string> {
+  const { output } = await command(['status', '--data', it.data], { columns: 80 })
+  const text = output.replaceAll(` --data ${it.data}`, '')
+  const lines = text.trimEnd().split('\n')
+  const height = lines.reduce((sum, line) => sum + Math.max(1, Math.ceil(line.length / 80)), 0)
+  assert.ok(height <= 24, text)
+  return text.replace(/\s+/g, ' ')
+}
+
+test('a mistyped URL is told once, beside its row in the table', async (t) => {
+  const it = await stage(t)
+  await it.send('PUT /jobs/17/state', 42)
+  await it.send('PUT /jobs/17/state', 41)
+  await it.send('PUT /jobs/17/state')
+  await it.send('PUT /job/17/state', 42)
+  const text = await inTerminal(it)
+  assert.match(
+    text,
+    /^Writes are refused\. .* without a route .* 2 writes were refused for a reason/,
+  )
+  assert.equal(text.match(/without a route/g)?.length, 1)
+  assert.match(
+    text,
+    /What to do - Correct the URL .* route for it\. More: fencing-proxy status --verbose $/,
+  )
+  await it.run('status')
+  await it.run('status --verbose')
+  it.assertOutput('mistyped')
+})
+
+test('a scan leaves the verdict short, and gets no advice', async (t) => {
+  const it = await stage(t)
+  await it.send('PUT /jobs/17/state', 42)
+  for (let i = 0; i < 60; i++) await it.send(`POST /scan/x${i}.php`, undefined, `192.0.2.${i % 9}`)
+  const text = await inTerminal(it)
+  assert.match(
+    text,
+    /^All is well\. .* 60 writes were refused for a reason other than a stale token/,
+  )
+  assert.doesNotMatch(text, /What to do|my-lock/)
+  assert.ok(text.split(' ').length < 140, text)
+  assert.match((await it.run('status --verbose')).text, /If they are yours/)
+})
+
+test('while observing, the short form has the complete next commands', async (t) => {
+  const it = await stage(t, { routes: undefined }, { observe: true })
+  for (const line of ['PUT /jobs/17/state', 'POST /jobs', 'DELETE /jobs/17']) await it.send(line)
+  const text = await inTerminal(it)
+  assert.match(
+    text,
+    /fencing-proxy serve .* --leases --declare my-lock --observe .* fencing-proxy run /,
+  )
+})
+
+test('if the API rejects every observed write, status gives the status and names upstream.host', async (t) => {
+  const it = await stage(t, { routes: undefined }, { observe: true })
+  for (let i = 0; i < 3; i++) await it.send('POST /load/status403')
+  await it.restart()
+  await it.expect('warning not_enforcing', 'action no_route', 'warning writes_failing')
+  const { text } = await it.run('status')
+  assert.match(text, /None of the last 3 writes .* the last got 403 from the API/)
+  assert.ok(
+    text.includes(
+      `upstream.host to the address that it expects, such as ${new URL(it.api.url).host}.`,
+    ),
+  )
+  it.pass(26 * HOUR)
+  await it.expect('warning not_enforcing')
+})
+
+test('what the API rejects beside a success is no finding while observing', async (t) => {
+  const it = await stage(t, {}, { observe: true })
+  await it.send('PUT /jobs/17/state', 42)
+  for (let i = 0; i < 12; i++) await it.send('POST /scan/status403')
+  await it.expect('warning not_enforcing', 'action no_route')
+})
+
+test('the step to enforce names the time to wait', async (t) => {
+  const settings = { upstream: { responseTimeout: '20s' }, fence: { settle: '100s' } }
+  const it = await stage(t, settings, { observe: true })
+  await it.send('PUT /jobs/17/state', 42)
+  assert.match(await inTerminal(it), /stop all writes, and wait 2m\. Then restart/)
+})
