@@ -46,9 +46,9 @@ function causeOfStatus(status: number): string {
 
 const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
   missing: (facts) => [
+    sendToken(facts),
     // The routes of the file may be meant for these requests.
     ...moveIntoFile(facts.launch),
-    sendToken(facts),
     {
       what: 'If a writer holds no lock, and changes nothing that a job under a lock changes, point it at the API directly.',
       why: 'If that is impossible, see "Writers that need no fence" in the manual.',

@@ -41,7 +41,10 @@ export function suggestPassing(
     settings = path === undefined ? undefined : { path, methods, ...rulesOf(route, config) }
   } else if (hasToken && !isReadOnly(read.method)) {
     const declare = patternsOf(fencing)
-    settings = declare && { ...own, declare, missingToken: 'pass', allow }
+    // Beside routes that only observe, it must not begin to enforce.
+    const observes = !config.observe && fencing.every(({ mode }) => mode === 'observe')
+    const mode = observes ? 'observe' : undefined
+    settings = declare && { ...own, declare, missingToken: 'pass', mode, allow }
   }
   if (
     settings === undefined ||

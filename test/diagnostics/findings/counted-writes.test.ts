@@ -148,7 +148,10 @@ test('a forwarded write without a token counts only with a 5xx, and never with m
     [{ missingToken: 'pass' }, 'passed', 500, false],
   ] as const) {
     const it = new Recorded({ routes: [{ path: JOBS, ...route }] })
-    it.record('PUT /jobs/1', 'missing', handling, { outcome: { kind: 'responded', status } })
+    // With no success at all, the API may reject the proxy, which is a warning of its own.
+    if (status < 500) it.record('PUT /jobs/1', 'accepted', handling)
+    for (let i = 0; i < (status < 500 ? 30 : 1); i++)
+      it.record('PUT /jobs/1', 'missing', handling, { outcome: { kind: 'responded', status } })
     assert.equal(it.findings().includes('warning writes_failing'), counts)
   }
 })

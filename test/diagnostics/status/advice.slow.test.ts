@@ -22,7 +22,10 @@ test('a writer without a token may need no fence, and is never offered a route t
   const it = await observe(t)
   await send(it, 'POST /api/v2/alerts', 'Prometheus/2.42.0')
   const text = await status(it)
-  assert.match(text, /anything that a job under a lock changes, point it at the API directly/)
+  assert.match(
+    text,
+    /changes nothing that a job under a lock changes, point it at the API directly/,
+  )
   assert.match(text, /"Writers that need no fence"/)
   assert.doesNotMatch(text, /: pass/)
 })

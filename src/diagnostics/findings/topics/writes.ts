@@ -334,6 +334,7 @@ const FAILURES: ReadonlyMap<string, string> = new Map([
 function describeFailure(reason: string, count: number): string {
   const were = count === 1 ? 'was' : 'were'
   if (reason === 'stale') return `${were} stale`
+  if (reason === 'unmatched') return `${were} refused`
   if (Number(reason) > 0) return `got ${readable(reason)} from the API`
   return FAILURES.get(reason) ?? `${were} refused (${nameReason(reason)})`
 }
