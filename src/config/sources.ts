@@ -47,11 +47,33 @@ export function gather(
   sources: Sources,
   schema: Schema,
 ): { given: RawSettings | undefined; errors: ConfigError[] } {
-  const environment = fromEnvironment(sources.env, keysOf(schema))
+  const variables = variablesOf(schema)
+  const { given, errors, unknown } = merge(sources, schema, variables)
+  const names = [...variables.keys(), SCOPE, DECLARE, LEASES, CONFIG]
+  errors.push(...unknown.map((name) => unknownVariable(name, names)))
+  if (given !== undefined) errors.push(...mixedRoutes(sources), ...unexpandedErrors(given))
+  return { given, errors }
+}
+
+type Variables = ReadonlyMap<string, Key>
+
+/** The settings that have a variable, by its name. */
+export function variablesOf(schema: Schema): Variables {
+  return new Map(keysOf(schema).map((key) => [variableOf(key.path), key]))
+}
+
+/** `gather` without its checks. If `sources` has the file's text, it is pure. `unknown` are names of variables. */
+export function merge(
+  sources: Sources,
+  schema: Schema,
+  variables: Variables,
+): { given: RawSettings | undefined; errors: ConfigError[]; unknown: string[] } {
+  const environment = fromEnvironment(sources.env, variables)
+  const { errors, unknown } = environment
   const name = fileOf(sources)
   const file = name === undefined ? NO_FILE : readSettingsFile(name, sources)
   if ('errors' in file) {
-    return { given: undefined, errors: [...file.errors, ...environment.errors] }
+    return { given: undefined, errors: [...file.errors, ...errors], unknown }
   }
   const settings = normalize(schema, file.settings ?? {})
   const hasFileRoutes =
@@ -77,9 +99,7 @@ export function gather(
     return file.from(path)
   }
   const routesReplacedBy = hasFileRoutes ? origins.get('routes') : undefined
-  const given = { settings, from, routesReplacedBy }
-  const errors = [...environment.errors, ...mixedRoutes(sources), ...unexpandedErrors(given)]
-  return { given, errors }
+  return { given: { settings, from, routesReplacedBy }, errors, unknown }
 }
 
 /** Paths and names make different scopes, so not even a flag of one kind overrides a variable of the other. */
@@ -193,13 +213,13 @@ function isFromKubernetes(name: string, value: string): boolean {
 
 function fromEnvironment(
   env: Sources['env'],
-  keys: readonly Key[],
-): { settings: Setting[]; errors: ConfigError[] } {
-  const known = new Map(keys.map((key) => [variableOf(key.path), key]))
+  known: Variables,
+): { settings: Setting[]; errors: ConfigError[]; unknown: string[] } {
   const settings: Setting[] = []
   // Applied last, because variables have no order and this one overrides the other settings of leases.
   const turnedOff: Setting[] = []
   const errors: ConfigError[] = []
+  const unknown: string[] = []
   for (const [name, text] of Object.entries(env)) {
     if (!name.startsWith(PREFIX) || name === CONFIG || text === undefined) continue
     const from = `environment variable ${name}`
@@ -222,10 +242,10 @@ function fromEnvironment(
           allowed: 'must be true or false',
         })
     } else if (!isFromKubernetes(name, text)) {
-      errors.push(unknownVariable(name, [...known.keys(), SCOPE, DECLARE, LEASES, CONFIG]))
+      unknown.push(name)
     }
   }
-  return { settings: [...settings, ...turnedOff], errors }
+  return { settings: [...settings, ...turnedOff], errors, unknown }
 }
 
 /** `clientTimeout` → FENCING_PROXY_CLIENT_TIMEOUT; `fence.settle` → FENCING_PROXY_FENCE_SETTLE. */

@@ -4,6 +4,7 @@
  * The input is read twice, one object at a time. The first pass finds what has to change, and keeps
  * only outlines. The second one writes.
  */
+import { findBypasses, type Finding } from './audit/bypasses.ts'
 import {
   Cluster,
   isFenced,
@@ -13,7 +14,9 @@ import {
   type Relations,
   type Service,
 } from './audit/cluster.ts'
+import { formatDoubt } from './audit/doubts.ts'
 import { fixEgress, fixPolicy, fixService } from './audit/fixes.ts'
+import { findDoubts } from './audit/relation-doubts.ts'
 import type { Denied } from './inject/denial.ts'
 import { decide } from './inject/patch.ts'
 import { routeWarnings } from './inject/route-warnings.ts'
@@ -21,6 +24,7 @@ import { takesOverName } from './inject/pod-fence.ts'
 import type { Injector } from './inject/settings.ts'
 import {
   hasNestedRequest,
+  isKnative,
   nameOf,
   readTemplate,
   warningsOf,
@@ -29,6 +33,7 @@ import {
 import type { Path } from './model/jsonpatch.ts'
 import { isTcp, type Pod } from './model/pod.ts'
 import { replaceAt } from './model/values.ts'
+import { configMapsIn } from './text/config-maps.ts'
 import { readObjects, type Input, type Place } from './text/objects.ts'
 import { writeObjects, type Edit } from './text/write.ts'
 
@@ -46,7 +51,7 @@ export type Result =
 export function injectManifests(inputs: readonly Input[], settings: Injector): Result {
   const injector = { ...settings, replacesMirrors: true }
   const report = emptyReport()
-  const cluster = new Cluster()
+  const cluster = new Cluster(configMapsIn(inputs))
   const edits = new Map<Place, Edit>()
   const nameless = new Map<Place, Nameless>()
   const injectAgain: Edit = (object) => injectObject(object, injector, emptyReport())
@@ -69,8 +74,24 @@ export function injectManifests(inputs: readonly Input[], settings: Injector): R
     if (changes.length > 0) edits.set(place, (object) => applyChanges(object, changes))
   }
   if (report.reasons.length > 0) return { kind: 'refused', reasons: report.reasons }
-  const warnings = [...report.warnings, ...cluster.delays.warnings()]
+  const known = new Set(report.warnings)
+  const warnings = [...report.warnings, ...auditWarnings(cluster).filter((one) => !known.has(one))]
   return { kind: 'injected', yaml: writeObjects(inputs, edits), warnings }
+}
+
+/** What the audit says about the output, as far as `inject` cannot correct it. */
+function auditWarnings(cluster: Cluster): string[] {
+  const found = [...cluster.warnings, ...findForwarding(cluster)]
+  return [
+    ...cluster.notes,
+    ...found.map(({ object, message }) => `${object}: ${message}`),
+    ...findDoubts(cluster).map(formatDoubt),
+  ]
+}
+
+/** The findings about traffic that reaches the app on another port. */
+function findForwarding(cluster: Cluster): Finding[] {
+  return findBypasses(cluster).filter(({ way }) => way === 'second-port' || way === 'host-port')
 }
 
 interface Report {
@@ -136,7 +157,13 @@ function injectObject(
   const name = nameOf(object)
   const template = readTemplate(object)
   if (template.kind === 'none') {
-    if (hasNestedRequest(object, injector)) {
+    if (!hasNestedRequest(object, injector)) return object
+    if (isKnative(object)) {
+      const lines = injector.strict === true ? report.reasons : report.warnings
+      lines.push(
+        `${name}: not fenced: Knative sets PORT itself, and allows no second port in its template, so the sidecar cannot be written there; put a gateway in front of it, or run the API as a Deployment`,
+      )
+    } else {
       report.warnings.push(
         `${name}: not fenced: its Pods are made by another program, so only the injector's webhook can fence them`,
       )

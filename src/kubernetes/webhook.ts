@@ -15,6 +15,8 @@ import { decide, refusalOf, risksOf } from './inject/patch.ts'
 import { fits, errorIn, readPod } from './model/pod.ts'
 import { routeWarnings } from './inject/route-warnings.ts'
 import type { Injector } from './inject/settings.ts'
+import { readSidecarSettings } from './inject/sidecar-settings.ts'
+import { storeProxyDoubts } from './inject/store-proxy.ts'
 import { findWarnings, readManifest } from './inject/workload.ts'
 
 export interface WebhookSettings {
@@ -212,7 +214,11 @@ function mutate(request: AdmissionRequest, injector: Injector): AdmissionResult 
     case 'injected': {
       const refusal = refusalOf(decision, injector)
       if (refusal !== undefined) return refused(403, refusal.reason)
-      const warnings = [...risksOf(decision, injector), ...routeWarnings(decision.pod)]
+      const warnings = [
+        ...risksOf(decision, injector),
+        ...routeWarnings(decision.pod),
+        ...storeProxyDoubts(decision.pod, readSidecarSettings(decision.pod)),
+      ]
       return decision.patch.length === 0
         ? { result: 'unchanged', warnings }
         : { result: 'injected', patch: decision.patch, warnings: [decision.warning, ...warnings] }

@@ -1,6 +1,7 @@
 /** `inject`, `inject check` and `inject serve`. They take plain values, and return their output. */
 import type { Log } from '../../base/log.ts'
 import { checkManifests } from '../../kubernetes/audit/check.ts'
+import { formatDoubt } from '../../kubernetes/audit/doubts.ts'
 import { injectManifests } from '../../kubernetes/manifest.ts'
 import {
   DEFAULT_PREFIX,
@@ -73,15 +74,22 @@ export function runInject(inputs: readonly Input[], flags: InjectorFlags): Comma
   }
 }
 
-/** Code 1: there is a way around the fence. Code 2: the flags or the text are wrong. */
+/** Code 1: there is a way around the fence, or with `strict`, something was not checked. Code 2: the flags or the text are wrong. */
 export function runInjectCheck(inputs: readonly Input[], flags: InjectorFlags): CommandResult {
   const injector = readFlags(flags)
   if ('errors' in injector) return { code: 2, output: [], messages: injector.errors }
   const checked = checkManifests(inputs, injector)
   if (checked.kind === 'unreadable') return { code: 2, output: [], messages: checked.errors }
-  const { findings, fenced, asking, warnings } = checked
-  const output = findings.map(({ way, object, message }) => `${way}: ${object}: ${message}\n`)
-  if (findings.length > 0) return { code: 1, output, messages: warnings }
+  const { fenced, asking, doubts } = checked
+  const failing =
+    flags.strict === true ? doubts.map((doubt) => ({ way: 'not-checked', ...doubt })) : []
+  const output = [...checked.findings, ...failing].map(
+    ({ way, object, message }) => `${way}: ${object}: ${message}\n`,
+  )
+  const warnings = [...checked.warnings, ...(flags.strict === true ? [] : doubts.map(formatDoubt))]
+  if (doubts.length > 0) warnings.push(INCOMPLETE)
+  if (output.length > 0) return { code: 1, output, messages: warnings }
+  if (doubts.length > 0) return { code: 0, output, messages: warnings }
   // Say how much was checked: silence would look like safety even if nothing was.
   const messages: string[] = []
   const none = 'no way around the fence was found'
@@ -93,6 +101,8 @@ export function runInjectCheck(inputs: readonly Input[], flags: InjectorFlags): 
   if (messages.length === 0) messages.push(nothingAsks(injector))
   return { code: 0, output: [], messages: [...warnings, ...messages] }
 }
+
+const INCOMPLETE = 'the audit is incomplete: what was not checked may bypass the fence'
 
 const nothingAsks = ({ prefix }: Injector) =>
   `nothing here asks for a fence; a Pod template does so with the annotation ${prefix}/inject: "true"`

@@ -84,7 +84,10 @@ export function addInjectCommand(program: Command, host: Host): void {
 
 function withInjector(command: Command): Command {
   return command
-    .option('--strict', 'refuse Pods whose fence may not work, instead of warning of them')
+    .option(
+      '--strict',
+      'refuse Pods whose fence may not work, instead of warning of them; check also fails on what it could not check',
+    )
     .option(
       '--redirect-image <image>',
       'an image with iptables, for steering: redirect on nodes without nftables',

@@ -9,17 +9,31 @@ import {
   type Container,
   type Pod,
 } from '../model/pod.ts'
-import { Delays } from './delays.ts'
+import { NO_CONFIG_MAPS, type ConfigMaps } from '../model/environment.ts'
+import {
+  borrowedWorkloadOf,
+  sidecarDoubts,
+  unknown,
+  unreadProxyDoubts,
+  workloadDoubts,
+  type Doubt,
+} from './doubts.ts'
+import { findNeighbours, type Neighbour } from './neighbours.ts'
 import { decide, refusalOf, risksOf } from '../inject/patch.ts'
 import { patternWarnings } from '../inject/route-warnings.ts'
 import { asksForFence, type Injector } from '../inject/settings.ts'
 import { observes, readFence, type PodFence } from '../inject/pod-fence.ts'
+import { delayWarnings } from '../inject/shutdown-delay.ts'
+import { readSidecarSettings, type SidecarSettings } from '../inject/sidecar-settings.ts'
 import { findSidecar, SIDECAR } from '../inject/sidecar.ts'
+import { storeProxyDoubts } from '../inject/store-proxy.ts'
 import type { Place } from '../text/objects.ts'
 import {
   hasNestedRequest,
+  hasNestedSidecar,
   nameOf,
   readTemplate,
+  replicaWarnings,
   warningsOf,
   type Manifest,
   type Warning,
@@ -115,9 +129,11 @@ const Status = z.looseObject({
 })
 
 /** An object's name in findings, its namespace, and its place in the input. */
-interface Read {
+export interface Read {
   readonly label: string
   readonly namespace: string
+  /** If not, it counts as in `default`, but may be applied to any namespace. */
+  readonly hasNamespace: boolean
   readonly place: Place
 }
 
@@ -136,6 +152,7 @@ export interface Subject extends Read {
   /** Whether its annotations ask for a fence. */
   readonly asks: boolean
   readonly fence: PodFence | undefined
+  readonly neighbours: readonly Neighbour[]
   /** Whether its sidecar only observes, with or without the injector. */
   readonly observes: boolean
 }
@@ -164,8 +181,17 @@ const KINDS: ReadonlyMap<string, string> = new Map([
   ['ScaledObject', 'keda.sh'],
 ])
 
+const NO_VOLUME =
+  'the sidecar mounts no volume for its sqlite store, so the marks are lost with the container: mount a PersistentVolumeClaim at its data folder'
+
 /** Deployments, CronJobs and DeploymentConfigs make these. */
 const MADE_BY_WORKLOADS = ['ReplicaSet', 'Job', 'ReplicationController']
+
+/** An object that runs the Pod template of another workload. */
+export type Borrower = Read & { readonly workload: string }
+
+/** The objects that refer to each other. */
+export type Objects = Pick<Cluster, 'subjects' | 'services' | 'policies' | 'slices' | 'scalers'>
 
 export class Cluster {
   readonly subjects: Subject[] = []
@@ -173,25 +199,39 @@ export class Cluster {
   readonly policies: NetworkPolicy[] = []
   readonly slices: EndpointSlice[] = []
   readonly scalers: Scaler[] = []
+  readonly borrowers: Borrower[] = []
+  /** The network policies of other API groups, such as Cilium's and Calico's. */
+  readonly foreignPolicies: Read[] = []
   readonly warnings: (Warning & { readonly object: string })[] = []
   /** What is probably wrong, but may be intended. */
   readonly notes: string[] = []
-  readonly delays = new Delays()
+  readonly doubts: Doubt[] = []
+  readonly #configMapsOf: (namespace?: string) => ConfigMaps
   readonly #injector: Injector | undefined
 
   /** With an injector, a manifest's Pods are added as it would make them. Otherwise, as they are. */
-  constructor(injector?: Injector) {
+  constructor(
+    configMapsOf: (namespace?: string) => ConfigMaps = () => NO_CONFIG_MAPS,
+    injector?: Injector,
+  ) {
+    this.#configMapsOf = configMapsOf
     this.#injector = injector
   }
 
   /** Returns why the object cannot be read, if so. Ignores kinds that have nothing to do with Pods. */
   add(object: Manifest, place: Place): string | undefined {
     const { kind, apiVersion, metadata, spec, ports, endpoints } = object
-    const named = { label: nameOf(object), namespace: metadata?.namespace || 'default', place }
-    if (kind === 'ConfigMap') this.delays.addConfigMap(object, named.namespace)
+    const named = {
+      label: nameOf(object),
+      namespace: metadata?.namespace || 'default',
+      hasNamespace: Boolean(metadata?.namespace),
+      place,
+    }
     const group = KINDS.get(kind)
-    if (group === undefined) return this.#addPods(object, named)
-    if (typeof apiVersion === 'string' && groupOf(apiVersion) !== group) return undefined
+    if (group === undefined || (typeof apiVersion === 'string' && groupOf(apiVersion) !== group)) {
+      if (kind.endsWith('NetworkPolicy')) this.foreignPolicies.push(named)
+      return this.#addPods(object, named)
+    }
     if (kind === 'EndpointSlice')
       return read(EndpointSlice, named, { ports, endpoints }, this.slices)
     // A patch for another tool may have no spec.
@@ -208,12 +248,14 @@ export class Cluster {
     if (MADE_BY_WORKLOADS.includes(object.kind) && (metadata?.ownerReferences ?? []).length > 0) {
       return undefined
     }
+    const workload = borrowedWorkloadOf(object)
+    if (workload !== undefined) this.borrowers.push({ ...named, workload })
     const template = readTemplate(object)
     if (template.kind === 'none') {
-      if (this.#injector !== undefined && hasNestedRequest(object, this.#injector))
-        this.#note(object, [
-          'not checked: its Pods are made by another program; check them in the cluster',
-        ])
+      const asks = this.#injector !== undefined && hasNestedRequest(object, this.#injector)
+      if (asks || hasNestedSidecar(object)) {
+        this.#doubt(object, ['its Pods are made by another program; check them in the cluster'])
+      }
       return undefined
     }
     if (template.kind === 'invalid') return `${named.label}: ${template.error}`
@@ -222,26 +264,55 @@ export class Cluster {
     if (status?.phase === 'Succeeded' || status?.phase === 'Failed') return undefined
 
     const pod = live ? template.pod : this.#preview(object, template.pod, template.claimTemplates)
-    const fence = readFence(pod)
-    if (fence !== undefined) this.#note(object, patternWarnings(pod))
-    this.delays.addPod(pod, named.label, named.namespace)
+    const configMaps = this.#configMapsOf(metadata?.namespace || undefined)
+    const settings = readSidecarSettings(pod, configMaps)
+    const fence = settings && readFence(pod, settings)
+    const isPreview = pod !== template.pod
+    if (settings === undefined || fence === undefined) {
+      this.#doubt(object, unreadProxyDoubts(pod, settings))
+    } else {
+      // `inject` warns of the patterns itself.
+      if (this.#injector !== undefined) this.#note(object, patternWarnings(settings))
+      this.#note(object, delayWarnings(settings))
+      this.#doubt(object, [
+        ...sidecarDoubts(pod, settings, fence),
+        ...storeProxyDoubts(pod, settings),
+        ...workloadDoubts(object, fence),
+      ])
+      // A preview has had these warnings, and the injector mounts the store.
+      if (!isPreview) this.#checkOwnStore(object, settings, fence)
+    }
     const prefix = this.#injector?.prefix
     this.subjects.push({
-      label: named.label,
-      namespace: named.namespace,
-      place: named.place,
+      ...named,
       name: metadata?.name ?? '',
       live,
-      pendingInjection: fence !== undefined && !live && readFence(template.pod) === undefined,
+      pendingInjection: fence !== undefined && isPreview && readFence(template.pod) === undefined,
       pod: outline(pod, fence),
       labels: pod.metadata?.labels ?? {},
       addresses: (status?.podIPs ?? []).map(({ ip }) => ip),
       workload: isPod ? ownerOf(object) : `${object.kind} ${metadata?.name ?? ''}`,
       asks: prefix !== undefined && asksForFence(pod.metadata?.annotations ?? {}, prefix),
       fence,
-      observes: observes(pod) || observes(template.pod),
+      neighbours: fence === undefined ? [] : findNeighbours(pod, fence, configMaps),
+      observes: settings?.observes === true || (isPreview && observes(template.pod)),
     })
     return undefined
+  }
+
+  #checkOwnStore(object: Manifest, settings: SidecarSettings, fence: PodFence): void {
+    if (fence.sharedStore !== undefined) return
+    const warnings = replicaWarnings(object, fence)
+    // One Pod with a volume works with any store.
+    if (warnings.length === 0 && fence.mountsStore) return
+    if (!settings.isKnown('store.type'))
+      return this.#doubt(object, [unknown(settings, 'store.type')])
+    if (!fence.mountsStore) this.#note(object, [NO_VOLUME])
+    this.warnings.push(...warnings.map((warning) => ({ ...warning, object: nameOf(object) })))
+  }
+
+  #doubt(object: Manifest, messages: readonly string[]): void {
+    this.doubts.push(...messages.map((message) => ({ object: nameOf(object), message })))
   }
 
   #note(object: Manifest, notes: readonly string[]): void {

@@ -12,6 +12,7 @@ import {
 } from '../model/pod.ts'
 import { findApi, findObstacle, findProbe } from './protocol.ts'
 import type { PodSettings } from './settings.ts'
+import { injectedValue } from './sidecar-settings.ts'
 import { ADMIN_PORT_NAME, OWN_PORT_NAME, SIDECAR } from './sidecar.ts'
 
 export interface AppPort {
@@ -68,8 +69,7 @@ interface Fenced {
 /** The port that an earlier injection fenced, and its name before that. */
 function findFenced(pod: Pod, former: Placed | undefined): Fenced | undefined {
   if (former === undefined) return undefined
-  const { args, ports: own } = former.container
-  const after = (flag: string) => args?.[args.indexOf(flag) + 1] ?? ''
+  const after = (flag: string) => injectedValue(former.container, flag)
   // HTTP/3 declares the same number for UDP as well.
   const ports = userPorts(pod)
     .map(({ port }) => port)
@@ -78,7 +78,7 @@ function findFenced(pod: Pod, former: Placed | undefined): Fenced | undefined {
   const taken = ports.find(({ containerPort }) => after('--listen').endsWith(`:${containerPort}`))
   if (taken !== undefined) return { port: taken, originalName: taken.name }
 
-  const from = own
+  const from = former.container.ports
     ?.map(({ name }) => name)
     .find((name) => name !== ADMIN_PORT_NAME && name !== OWN_PORT_NAME)
   const port =

@@ -7,7 +7,6 @@
 import * as z from 'zod'
 import type { Draft } from '../model/jsonpatch.ts'
 import { findContainer, type Container, type Pod } from '../model/pod.ts'
-import { portOfAppUrl } from './app-address.ts'
 import { SIDECAR } from './sidecar.ts'
 
 /**
@@ -131,10 +130,10 @@ function parseJson(text: unknown): unknown {
 
 /**
  * Dapr calls the app over loopback, where only a redirection would steer its calls to the fence.
- * `upstream` is the app's address.
+ * `appPort` is where the app listens.
  */
-export function warnOfDapr(pod: Pod, upstream: string, proxyPort: number): string {
+export function warnOfDapr(pod: Pod, appPort: number | undefined, proxyPort: number): string {
   const port = pod.metadata?.annotations?.['dapr.io/app-port']
-  if (portOfAppUrl(upstream) !== Number(port)) return ''
+  if (appPort !== Number(port)) return ''
   return `Dapr calls the app on port ${port}, bypassing the fence: set dapr.io/app-port to "${proxyPort}"`
 }

@@ -7,6 +7,7 @@ import type { AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
 import { containersOf, isTcp, type Container, type Pod } from '../model/pod.ts'
 import type { PodSettings } from './settings.ts'
+import { injectedValue } from './sidecar-settings.ts'
 import { SIDECAR } from './sidecar.ts'
 
 export interface Move {
@@ -52,9 +53,7 @@ export function planMove(
 }
 
 function findFormer(pod: Pod, sidecar: Container | undefined): number | undefined {
-  const args = sidecar?.args ?? []
-  const upstream = args[args.indexOf('--upstream') + 1] ?? ''
-  const port = portOfAppUrl(upstream)
+  const port = portOfAppUrl(injectedValue(sidecar, '--upstream'))
   return port !== undefined && ownerOf(pod, port) === undefined ? port : undefined
 }
 

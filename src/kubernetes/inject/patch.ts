@@ -26,7 +26,8 @@ import {
 } from '../model/pod.ts'
 import { observes } from './pod-fence.ts'
 import { readAnnotations, type Injector } from './settings.ts'
-import { REDIRECT, rewrite } from './sidecar.ts'
+import { REDIRECT, rewrite, SIDECAR } from './sidecar.ts'
+import { skipStoreProxies } from './store-proxy.ts'
 
 export type Decision =
   /** The Pod asks for no fence; or, with a warning, it is of a kind that cannot have one. */
@@ -87,7 +88,7 @@ export function decide(
   moveApp(draft, plan)
   updateActions(draft, plan)
   mountSocketFolder(draft, plan)
-  placeContainers(draft, plan)
+  placeContainers(draft, plan, asked.wanted.store)
   for (const volume of plan.newVolumes) {
     draft.ensure(['spec', 'volumes'], [])
     const index = draft.pod.spec.volumes?.findIndex(({ name }) => name === volume.name) ?? -1
@@ -189,12 +190,12 @@ function mountSocketFolder(draft: Draft, { app, upstream }: Plan): void {
   draft.append(mounts, upstream.appMount)
 }
 
-function placeContainers(draft: Draft, plan: Plan): void {
+function placeContainers(draft: Draft, plan: Plan, store: string): void {
   const { native, redirect } = plan
   const sidecar = keepResources(draft.pod, keepProbes(draft.pod, plan.sidecar, native))
   // A native sidecar comes before the user's init containers, so that they can reach it. Any other
   // comes last, since some tools take the first container for the app.
-  const first = findNativePlace(draft.pod)
+  const first = native ? followStoreProxies(draft, store) : 0
   if (native) place(draft, sidecar, 'initContainers', first)
   else place(draft, sidecar, 'containers', draft.pod.spec.containers.length)
   if (redirect !== undefined) {
@@ -204,6 +205,17 @@ function placeContainers(draft: Draft, plan: Plan): void {
   // An earlier injection with another steering may have left one.
   const left = findContainer(draft.pod, REDIRECT)
   if (left !== undefined) remove(draft, left)
+}
+
+/** Returns the index for a native sidecar. One that is already there moves behind the proxies of its store. */
+function followStoreProxies(draft: Draft, store: string): number {
+  const start = findNativePlace(draft.pod)
+  const end = skipStoreProxies(draft.pod, start, store)
+  const present = findContainer(draft.pod, SIDECAR)
+  if (end === start || present?.list !== 'initContainers' || present.index >= end) return end
+  remove(draft, present)
+  draft.insert(['spec', 'initContainers'], end - 1, present.container)
+  return end - 1
 }
 
 /** Puts `ours` into the Pod at `index`, or in place of the container that already has its name. */

@@ -1,4 +1,5 @@
 /** Plans a Pod's fence, or says why the Pod is refused. Pure. */
+import { portOfAppUrl } from './app-address.ts'
 import { findAppPort, type AppPort } from './app-port.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
 import { suitsFirstBuild } from '../legacy/admitted.ts'
@@ -111,7 +112,7 @@ export function planFence(
     risks: risks.map(({ reason }) => reason),
     warning: [
       ...steeringWarning(pod, wanted, app, move, redirectsInside),
-      redirectsInside ? '' : warnOfDapr(pod, upstream.url, app.proxyPort),
+      redirectsInside ? '' : warnOfDapr(pod, portOfAppUrl(upstream.url), app.proxyPort),
       store.warning,
       warnOfResources(ours, fitted),
       warnOfClass(pod, fitted),

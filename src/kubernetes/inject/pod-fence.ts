@@ -1,4 +1,6 @@
 /** Reads the fence that a Pod already has. Pure. */
+import { posix } from 'node:path'
+import { DATA as DEFAULT_DATA } from '../../config/config.ts'
 import {
   findContainer,
   isTcp,
@@ -7,8 +9,9 @@ import {
   type Pod,
   type Volume,
 } from '../model/pod.ts'
-import { POD_ADDRESS } from './app-address.ts'
-import { ADMIN_PORT_NAME, DATA, findSidecar, OWN_PORT_NAME, REDIRECT, STORE } from './sidecar.ts'
+import { isList } from '../model/values.ts'
+import { readSidecarSettings, resolvePath, type SidecarSettings } from './sidecar-settings.ts'
+import { ADMIN_PORT_NAME, OWN_PORT_NAME, REDIRECT } from './sidecar.ts'
 
 /** The fence of a Pod, read from its containers, injected or not. */
 export interface PodFence {
@@ -24,10 +27,14 @@ export interface PodFence {
    * to the proxy.
    */
   readonly openPort: number | undefined
+  /** The app's port, if the Pod's other containers reach it without the fence. */
+  readonly localPort: number | undefined
   /** Whether the sidecar is an init container. Some network plugins do not find its port by name. */
   readonly native: boolean
   /** The volume with the app's socket, if it listens on one. */
   readonly socketVolume: string | undefined
+  /** Whether a volume is mounted where SQLite would keep the marks. */
+  readonly mountsStore: boolean
   /** The volume with the marks; undefined if a StatefulSet is going to add it, or if the store is shared. */
   readonly storeVolume: Volume | undefined
   /**
@@ -37,31 +44,39 @@ export interface PodFence {
   readonly sharedStore: string | undefined
 }
 
-/** Undefined if no container has the name of our sidecar and runs the proxy. */
-export function readFence(pod: Pod): PodFence | undefined {
-  const placed = findSidecar(pod)
-  if (placed === undefined || hasItems(placed.container.command)) return undefined
-  const { container, list } = placed
-  const upstream = settingOf(container, 'upstream')
-  if ((upstream ?? settingOf(container, 'config')) === undefined) return undefined
+/** Undefined if no container has the name of our sidecar and runs the proxy. It guesses ports that are not known. */
+export function readFence(
+  pod: Pod,
+  settings: SidecarSettings | undefined = readSidecarSettings(pod),
+): PodFence | undefined {
+  if (settings === undefined) return undefined
+  const { container, list } = settings
+  const upstream = settings.text('upstream.url')
+  if (upstream === undefined && settings.isKnown('upstream.url')) return undefined
 
   const declared = (container.ports ?? []).filter(({ name }) => name !== ADMIN_PORT_NAME)
-  const proxyPort = portIn(settingOf(container, 'listen')) ?? declared[0]?.containerPort ?? 8080
-  const volumeOf = (path: string) =>
-    container.volumeMounts?.find(({ mountPath }) => isWithin(path, mountPath))?.name
+  const proxyPort =
+    portIn(settings.text('listen')) ??
+    (settings.isKnown('listen') ? undefined : declared[0]?.containerPort) ??
+    8080
   const socket = /^unix:(.*)$/.exec(upstream ?? '')?.[1]
-  const storeVolume = volumeOf(settingOf(container, 'data') ?? DATA)
-  const appPort = appPortOf(pod, upstream)
-  const sharedStore = readSharedStore(pod, container)
-  const isRedirected = findContainer(pod, REDIRECT) !== undefined
+  const storePath = settings.text('store.path') ?? settings.text('data') ?? DEFAULT_DATA
+  const storeVolume = volumeAt(container, storePath)
+  const appPort = appPortOf(pod, settings)
+  const sharedStore = readSharedStore(pod, settings)
+  const redirect = findContainer(pod, REDIRECT)?.container
+  // The rules of iptables cover only connections from outside the Pod.
+  const redirectsInside = isList(redirect?.['command']) && redirect['command'][0] === 'nft'
   return {
     proxyPort,
     portName: declared.find((port) => port.containerPort === proxyPort)?.name ?? undefined,
-    entryPort: isRedirected ? (appPort ?? proxyPort) : proxyPort,
+    entryPort: redirect === undefined ? proxyPort : (appPort ?? proxyPort),
     appPort,
-    openPort: isRedirected ? undefined : appPort,
+    openPort: redirect === undefined ? appPort : undefined,
+    localPort: redirectsInside ? undefined : appPort,
     native: list === 'initContainers',
-    socketVolume: socket === undefined ? undefined : volumeOf(socket),
+    socketVolume: socket === undefined ? undefined : volumeAt(container, socket),
+    mountsStore: storeVolume !== undefined,
     storeVolume:
       sharedStore === undefined
         ? pod.spec.volumes?.find(({ name }) => name === storeVolume)
@@ -72,7 +87,7 @@ export function readFence(pod: Pod): PodFence | undefined {
 
 /** Whether the sidecar forwards every write. A `mode: observe` in its configuration file cannot be seen here. */
 export function observes(pod: Pod): boolean {
-  return findSidecar(pod)?.container.args?.includes('--observe') ?? false
+  return readSidecarSettings(pod)?.observes ?? false
 }
 
 /**
@@ -84,48 +99,57 @@ export function takesOverName({ portName, proxyPort, appPort }: PodFence): boole
   return hasOtherNumber && ![undefined, OWN_PORT_NAME].includes(portName)
 }
 
-function readSharedStore(pod: Pod, sidecar: Container): string | undefined {
-  const valueOf = (variable: string) => {
-    const value = sidecar.env?.find(({ name }) => name === variable)?.value
-    return typeof value === 'string' ? value : undefined
-  }
-  const place = valueOf(STORE.schema) ?? valueOf(STORE.prefix)
-  if (place === undefined) return undefined
-  const folder = valueOf(STORE.secret)
-  const mount = sidecar.volumeMounts?.find(({ mountPath }) => mountPath === folder)
-  const volume = pod.spec.volumes?.find(({ name }) => name === mount?.name)
-  const secret = volume?.secret?.secretName ?? volume?.projected?.sources?.[0]?.secret?.name
+function readSharedStore(pod: Pod, settings: SidecarSettings): string | undefined {
+  const type = settings.text('store.type')
+  if (type !== 'postgres' && type !== 'etcd') return undefined
+  const place =
+    type === 'postgres'
+      ? (settings.text('store.schema') ?? 'fencing')
+      : (settings.text('store.prefix') ?? '/fencing/')
   // The same name in two databases is two fences.
-  return `${valueOf(STORE.type) ?? ''} ${place}${secret ? ` (Secret ${secret})` : ''}`
+  const server = secretOf(pod, settings) ?? serverOf(settings)
+  return `${type} ${place}${server === '' ? '' : ` (${server})`}`
 }
 
-function hasItems(value: unknown): boolean {
-  return Array.isArray(value) && value.length > 0
+function secretOf(pod: Pod, settings: SidecarSettings): string | undefined {
+  const folder = settings.text('store.secret')
+  const name = folder === undefined ? undefined : volumeAt(settings.container, folder)
+  const volume = pod.spec.volumes?.find((one) => one.name === name)
+  const secret = volume?.secret?.secretName ?? volume?.projected?.sources?.[0]?.secret?.name
+  return secret ? `Secret ${secret}` : undefined
 }
 
-/** A setting of the proxy: from `--name value`, `--name=value`, or its variable. */
-function settingOf({ args, env }: Container, name: string): string | undefined {
-  const flag = `--${name}`
-  const at = (args ?? []).findLastIndex((one) => one === flag || one.startsWith(`${flag}=`))
-  const found = args?.[at]
-  if (found !== undefined) return found === flag ? args?.[at + 1] : found.slice(flag.length + 1)
-  const variable = env?.find((one) => one.name === `FENCING_PROXY_${name.toUpperCase()}`)?.value
-  return typeof variable === 'string' ? variable : undefined
+/** The store's addresses, without credentials and queries. */
+function serverOf(settings: SidecarSettings): string {
+  const endpoints = settings.value('store.endpoints')
+  const urls = isList(endpoints) ? endpoints.map(String).sort() : [settings.text('store.url') ?? '']
+  return urls.map((url) => ADDRESS.exec(url)?.[1] ?? PLACEHOLDER.exec(url)?.[0] ?? '').join(', ')
+}
+
+const ADDRESS = /^\w+:\/\/(?:[^?]*@)?([^?@]*)(?:\?[^@]*)?$/
+const PLACEHOLDER = /^\$\([^)]*\)$/
+
+/** The name of the innermost volume that contains the path. */
+function volumeAt(container: Container, path: string): string | undefined {
+  return (container.volumeMounts ?? [])
+    .filter(({ mountPath }) => isWithin(resolvePath(container, path), posix.normalize(mountPath)))
+    .sort((a, b) => b.mountPath.length - a.mountPath.length)[0]?.name
 }
 
 function portIn(address: string | undefined): number | undefined {
-  const digits = /:(\d+)\/?$/.exec(address ?? '')?.[1]
+  const digits = /(?:^|:)(\d+)\/?$/.exec(address?.trim() ?? '')?.[1]
   return digits === undefined ? undefined : Number(digits)
 }
 
-/** Where the app listens in this Pod. If only the configuration file says so, its first port counts. */
-function appPortOf(pod: Pod, upstream: string | undefined): number | undefined {
-  if (upstream === undefined) {
-    const others = pod.spec.containers.filter((one) => one !== findSidecar(pod)?.container)
+const LOCAL_URL = /^http(s?):\/\/(\[?127\.[\d.]+\]?|localhost|\[::1\]|0\.0\.0\.0)(?=[:/]|$)/i
+
+/** Where the app listens in this Pod. If that is not known, the Pod's first port counts. */
+function appPortOf(pod: Pod, settings: SidecarSettings): number | undefined {
+  if (!settings.isKnown('upstream.url')) {
+    const others = pod.spec.containers.filter((one) => one !== settings.container)
     return others.flatMap(({ ports }) => ports ?? []).find(isTcp)?.containerPort
   }
-  if (upstream.includes(POD_ADDRESS)) return portIn(upstream)
-  const [, tls, host] =
-    /^http(s?):\/\/(127\.[\d.]+|localhost|\[::1\])(?=[:/]|$)/.exec(upstream) ?? []
-  return host === undefined ? undefined : (portIn(upstream) ?? (tls === 's' ? 443 : 80))
+  const upstream = settings.text('upstream.url')?.trim() ?? ''
+  const [, tls, host] = LOCAL_URL.exec(upstream) ?? []
+  return host === undefined ? undefined : (portIn(upstream) ?? (tls === '' ? 80 : 443))
 }

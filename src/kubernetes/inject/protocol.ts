@@ -1,5 +1,5 @@
 /** Detects which ports serve plain HTTP/1, the only protocol that an injected sidecar supports. Pure. */
-import type { Container, Port } from '../model/pod.ts'
+import { programOf, type Container, type Port } from '../model/pod.ts'
 
 export interface Candidate {
   readonly container: Container
@@ -21,6 +21,22 @@ const OTHER_NUMBERS = [
 /** Metrics and health ports, which are not candidates for fencing. */
 const MONITORING =
   /(^|-)(metrics|prometheus|health|healthz|healthcheck|probes?|liveness|readiness)(-|$)/
+
+export function namesMonitoring(name: string): boolean {
+  return (
+    MONITORING.test(name) ||
+    /metric|exporter|telemetry|(^|-)(prom|stats|monitoring)(-|$)/.test(name)
+  )
+}
+
+/** Whether the container is an exporter of metrics, by its name, its image or the names of all its ports. */
+export function isMonitor(container: Container): boolean {
+  const ports = container.ports ?? []
+  return (
+    [container.name, programOf(container)].some((name) => /exporter|metrics/.test(name)) ||
+    (ports.length > 0 && ports.every(({ name }) => namesMonitoring(name ?? '')))
+  )
+}
 
 const APIS = /(^|-)(http|api|rest|web|www)(-|$)/
 

@@ -1,38 +1,31 @@
 /** Warns about the routes of a Pod's sidecar, injected or not. Pure. */
-import { splitList, splitPathList } from '../../config/normalize.ts'
+import { valueAt } from '../../config/explain.ts'
 import { pathWarning } from '../../config/placeholders.ts'
 import { commaWarning } from '../../config/warnings.ts'
-import type { Container, Pod } from '../model/pod.ts'
-import { observes } from './pod-fence.ts'
-import { findSidecar } from './sidecar.ts'
+import type { Pod } from '../model/pod.ts'
+import { isList } from '../model/values.ts'
+import { readSidecarSettings, type SidecarSettings } from './sidecar-settings.ts'
 
 export const OBSERVING =
   'not fenced: the sidecar only observes, and forwards every write; to enforce, remove observe from the annotations, chart values or arguments'
 
 export function routeWarnings(pod: Pod): string[] {
-  return [...(observes(pod) ? [OBSERVING] : []), ...patternWarnings(pod)]
+  const settings = readSidecarSettings(pod)
+  return [...(settings?.observes === true ? [OBSERVING] : []), ...patternWarnings(settings)]
 }
 
-export function patternWarnings(pod: Pod): string[] {
-  const sidecar = findSidecar(pod)?.container
-  if (sidecar === undefined) return []
-  const warningsOf = (name: string, split: (text: string) => string[]) =>
-    valuesOf(sidecar, name)
-      .flatMap(split)
-      // Kubernetes reads $$ as $.
-      .map((pattern) => pattern.trim().replaceAll('$$', '$'))
-      .flatMap((pattern) => pathWarning(pattern) ?? commaWarning(pattern) ?? [])
-      .map((warning) => `${name} ${warning}`)
-  return [...warningsOf('scope', splitPathList), ...warningsOf('declare', splitList)]
-}
-
-/** The values of a repeatable flag, or else that of its variable. */
-function valuesOf({ args, env }: Container, name: string): string[] {
-  const flag = `--${name}`
-  const values = (args ?? []).flatMap((argument, i, all) => {
-    if (all[i - 1] === flag) return argument
-    return argument.startsWith(`${flag}=`) ? argument.slice(flag.length + 1) : []
+/** Covers the patterns of flags and variables. The proxy warns of those in its file. */
+export function patternWarnings(settings: SidecarSettings | undefined): string[] {
+  const routes = settings?.value('routes')
+  if (!isList(routes) || settings?.configMapOf('routes') !== undefined) return []
+  const warningsOf = (name: string, pattern: unknown) => {
+    const text = String(pattern).trim()
+    const warning = pathWarning(text) ?? commaWarning(text)
+    return warning === undefined ? [] : [`${name} ${warning}`]
+  }
+  return routes.flatMap((route) => {
+    const names = valueAt(route, ['declare'])
+    if (isList(names)) return names.flatMap((name) => warningsOf('declare', name))
+    return warningsOf('scope', valueAt(route, ['path']))
   })
-  const variable = env?.find((one) => one.name === `FENCING_PROXY_${name.toUpperCase()}`)?.value
-  return values.length === 0 && typeof variable === 'string' ? [variable] : values
 }

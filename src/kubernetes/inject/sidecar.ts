@@ -136,10 +136,10 @@ function routeFlags({ scope = [], declare = [], config, observe }: PodSettings):
 function settingsOf(wanted: PodSettings) {
   const { store, 'store-name': name = '', settle, leases, 'log-level': level } = wanted
   const variables = {
-    [STORE.type]: store,
-    [STORE.schema]: store === 'postgres' ? name.replaceAll('-', '_') : undefined,
-    [STORE.prefix]: store === 'etcd' ? `/fencing/${name}/` : undefined,
-    [STORE.secret]: store === 'sqlite' ? undefined : SECRET_FOLDER,
+    FENCING_PROXY_STORE_TYPE: store,
+    FENCING_PROXY_STORE_SCHEMA: store === 'postgres' ? name.replaceAll('-', '_') : undefined,
+    FENCING_PROXY_STORE_PREFIX: store === 'etcd' ? `/fencing/${name}/` : undefined,
+    FENCING_PROXY_STORE_SECRET: store === 'sqlite' ? undefined : SECRET_FOLDER,
     [VOLUME_ROOT_VARIABLE]: store === 'sqlite' ? VOLUME_ROOT : undefined,
     // Only a ConfigMap can set shutdownDelay, and the webhook does not see it. So the proxy has to warn.
     [SIDECAR_VARIABLE]: wanted.config === undefined ? undefined : 'true',
@@ -161,14 +161,6 @@ function settingsOf(wanted: PodSettings) {
 
 function podIpAs(name: string) {
   return { name, valueFrom: { fieldRef: { apiVersion: 'v1', fieldPath: 'status.podIP' } } }
-}
-
-/** The variables that identify the store. */
-export const STORE = {
-  type: 'FENCING_PROXY_STORE_TYPE',
-  schema: 'FENCING_PROXY_STORE_SCHEMA',
-  prefix: 'FENCING_PROXY_STORE_PREFIX',
-  secret: 'FENCING_PROXY_STORE_SECRET',
 }
 
 /** Escapes an argument for Kubernetes, which expands $(NAME) and reads $$ as $. */

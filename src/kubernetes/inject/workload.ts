@@ -3,13 +3,15 @@ import * as z from 'zod'
 import { parseBoolean } from '../../base/boolean.ts'
 import { decide, refusalOf, risksOf, type Decision } from './patch.ts'
 import { Metadata, fits, errorIn, readPod, type Pod } from '../model/pod.ts'
-import { isMapping } from '../model/values.ts'
+import { isList, isMapping, type Mapping } from '../model/values.ts'
 import { routeWarnings } from './route-warnings.ts'
 import { warnOfClass } from './resources.ts'
 import { CHECK_COMMAND, type Injector } from './settings.ts'
-import { variableDelayWarnings } from './shutdown-delay.ts'
-import { findSidecar } from './sidecar.ts'
-import { readFence, takesOverName } from './pod-fence.ts'
+import { delayWarnings } from './shutdown-delay.ts'
+import { readSidecarSettings } from './sidecar-settings.ts'
+import { findSidecar, SIDECAR } from './sidecar.ts'
+import { storeProxyDoubts } from './store-proxy.ts'
+import { readFence, takesOverName, type PodFence } from './pod-fence.ts'
 
 const ManifestSchema = z.looseObject({
   kind: z.string(),
@@ -69,7 +71,13 @@ export type Template =
   | { readonly kind: 'none' }
   | { readonly kind: 'invalid'; readonly error: string }
 
+/** Knative sets `PORT` itself, and allows one port in a template. So it would refuse every sidecar that is written there. */
+export function isKnative({ apiVersion }: Manifest): boolean {
+  return typeof apiVersion === 'string' && apiVersion.startsWith('serving.knative.dev/')
+}
+
 export function readTemplate(object: Manifest): Template {
+  if (isKnative(object)) return { kind: 'none' }
   const known = TEMPLATE_PATHS.get(object.kind)
   const path = known ?? USUAL_PATH
   const value = path.reduce<unknown>(member, object)
@@ -87,18 +95,27 @@ export function readTemplate(object: Manifest): Template {
 }
 
 /** Whether an object of an unknown kind asks for a fence, as an operator's resource or an OpenShift Template may. */
-export function hasNestedRequest(
-  { spec, template, objects }: Manifest,
-  { prefix }: Injector,
-): boolean {
-  return asksWithin([spec, template, objects], `${prefix}/inject`)
+export function hasNestedRequest(object: Manifest, { prefix }: Injector): boolean {
+  return hasNested(object, (value) => parseBoolean(String(value[`${prefix}/inject`])) === true)
 }
 
-function asksWithin(value: unknown, annotation: string): boolean {
-  if (typeof value !== 'object' || value === null) return false
-  return Object.entries(value).some(([key, member]) =>
-    key === annotation ? parseBoolean(String(member)) === true : asksWithin(member, annotation),
+/** Whether such an object has a sidecar that was written manually. */
+export function hasNestedSidecar(object: Manifest): boolean {
+  return hasNested(
+    object,
+    (value) => value['name'] === SIDECAR && typeof value['image'] === 'string',
   )
+}
+
+function hasNested(
+  { spec, template, objects }: Manifest,
+  isWanted: (value: Mapping) => boolean,
+): boolean {
+  const search = (value: unknown): boolean =>
+    isList(value)
+      ? value.some(search)
+      : isMapping(value) && (isWanted(value) || Object.values(value).some(search))
+  return search([spec, template, objects])
 }
 
 const Claims = z.object({
@@ -130,18 +147,20 @@ export function findWarnings(object: Manifest, injector: Injector): string[] {
   const decision = decide(template.pod, injector, template.claimTemplates)
   const warnings = warningsOf(object, template.pod, decision, injector)
   const pod = decision.kind === 'injected' ? decision.pod : template.pod
+  const settings = readSidecarSettings(pod)
   const messages = [
     ...warnings.map(({ message }) => message),
     ...risksOf(decision, injector),
     ...routeWarnings(pod),
-    ...variableDelayWarnings(pod),
+    ...delayWarnings(settings),
+    ...storeProxyDoubts(pod, settings),
   ]
   if (decision.kind !== 'injected' || refusalOf(decision, injector) !== undefined) return messages
   // The warnings for a Pod reach only its controller.
   const sidecar = findSidecar(decision.pod)?.container
   const lostClass = sidecar === undefined ? '' : warnOfClass(decision.pod, sidecar)
   if (lostClass !== '') messages.push(lostClass)
-  const fence = readFence(decision.pod)
+  const fence = readFence(pod, settings)
   if (fence === undefined || !takesOverName(fence)) return messages
   const [now, before] = [fence.entryPort, fence.appPort ?? 0]
   return [
@@ -179,14 +198,18 @@ export function warningsOf(
   if (refusal !== undefined) {
     found.push({ about: 'refused', message: `its Pods will be refused: ${refusal.reason}` })
   }
-  if (decision.kind === 'denied') return found
+  const fence = decision.kind === 'injected' ? readFence(decision.pod) : undefined
+  return fence === undefined ? found : [...found, ...replicaWarnings(object, fence)]
+}
 
+/** Finds workloads that run several Pods with a sqlite store. */
+export function replicaWarnings(object: Manifest, fence: PodFence): Warning[] {
+  const found: Warning[] = []
   const replicated = Replicated.safeParse(object)
   if (!replicated.success) return found
   const { replicas, strategy } = replicated.data.spec
   const isDaemon = object.kind === 'DaemonSet'
-  const fence = readFence(decision.pod)
-  if (fence?.sharedStore === undefined && ((replicas ?? 1) > 1 || isDaemon)) {
+  if (fence.sharedStore === undefined && ((replicas ?? 1) > 1 || isDaemon)) {
     const pods = isDaemon ? 'the Pods of a DaemonSet' : `${replicas ?? 1} replicas`
     const one = isDaemon ? 'a Deployment with replicas: 1' : 'replicas: 1'
     found.push({
@@ -195,7 +218,7 @@ export function warningsOf(
     })
   }
   const rolls = object.kind === 'Deployment' && (strategy?.type ?? 'RollingUpdate') !== 'Recreate'
-  if (rolls && fence?.storeVolume?.persistentVolumeClaim) {
+  if (rolls && fence.storeVolume?.persistentVolumeClaim) {
     found.push({
       about: 'rolling-update',
       message:

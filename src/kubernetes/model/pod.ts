@@ -108,6 +108,7 @@ const PodSchema = z.looseObject({
 export type Pod = z.output<typeof PodSchema>
 export type Container = z.output<typeof Container>
 export type Port = z.output<typeof Port>
+export type Variable = NonNullable<Container['env']>[number]
 export type Mount = z.output<typeof Mount>
 export type Volume = z.output<typeof Volume>
 
@@ -119,6 +120,21 @@ export function containersOf(pod: Pod): Placed[] {
   const listed = (list: ContainerList) =>
     (pod.spec[list] ?? []).map((container, index) => ({ list, index, container }))
   return [...listed('containers'), ...listed('initContainers')]
+}
+
+/** Whether an init container is a native sidecar. Any other has ended before the app starts. */
+export function isNative({ restartPolicy }: Container): boolean {
+  return restartPolicy === 'Always'
+}
+
+/** The containers that run beside each other. */
+export function runningContainers({ spec }: Pod): Container[] {
+  return [...spec.containers, ...(spec.initContainers ?? []).filter(isNative)]
+}
+
+/** The name of the container's image, without its registry, folders and version. */
+export function programOf({ image }: Container): string {
+  return (image ?? '').replace(/^[^@]*\//, '').replace(/[:@].*/, '')
 }
 
 export function findContainer(pod: Pod, name: string): Placed | undefined {

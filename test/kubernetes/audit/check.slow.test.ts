@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, test } from 'node:test'
 import { parse } from 'yaml'
-import type { Finding } from '../../../src/kubernetes/audit/check.ts'
+import type { Finding } from '../../../src/kubernetes/audit/bypasses.ts'
 import { checkManifests, injectManifests } from '../texts.ts'
 import {
   APP,
@@ -79,7 +79,7 @@ function ways(...objects: unknown[]): Finding['way'][] {
 
 describe('no way around is found', () => {
   test('for a fenced Pod behind a named port and a NetworkPolicy, live or as a manifest', () => {
-    const none = { kind: 'checked', warnings: [], findings: [] }
+    const none = { kind: 'checked', warnings: [], doubts: [], findings: [] }
     assert.deepEqual(check(live(), GOOD_SERVICE, POLICY), { ...none, fenced: 1, asking: 0 })
     assert.deepEqual(check(manifestOf(), GOOD_SERVICE, POLICY), { ...none, fenced: 0, asking: 1 })
   })
@@ -110,6 +110,7 @@ describe('no way around is found', () => {
     assert.deepEqual(check(pod, service({ port: 80, targetPort: 8080 })), {
       kind: 'checked',
       warnings: [],
+      doubts: [],
       fenced: 0,
       asking: 0,
       findings: [],
@@ -348,7 +349,7 @@ describe('a sidecar that was written manually is a fence', () => {
       const found = checked.findings.map(({ way }) => way)
       assert.deepEqual(
         { ...checked, findings: found },
-        { kind: 'checked', warnings: [], fenced: 1, asking: 0, findings: [] },
+        { kind: 'checked', warnings: [], doubts: [], fenced: 1, asking: 0, findings: [] },
       )
     }
   })
@@ -368,7 +369,7 @@ describe('a sidecar that was written manually is a fence', () => {
       { args: ['serve', '--config', '/etc/fencing-proxy/config.yaml'], ports },
       {
         env: [
-          { name: 'FENCING_PROXY_UPSTREAM', value: 'http://[::1]:8080' },
+          { name: 'FENCING_PROXY_UPSTREAM_URL', value: 'http://[::1]:8080' },
           { name: 'FENCING_PROXY_LISTEN', value: '0.0.0.0:15080' },
         ],
       },

@@ -163,7 +163,6 @@ describe('inject fixes a NetworkPolicy that allows only the port of the app', ()
           ],
         },
       }),
-      policy([port], {}, { namespace: 'other' }),
       policy([port], { policyTypes: ['Egress'] }),
       policy([]),
       policy([{ port: 9100 }]),
@@ -175,6 +174,12 @@ describe('inject fixes a NetworkPolicy that allows only the port of the app', ()
       const { spec, told } = fix([app(), one])
       assert.deepEqual({ spec, told }, { spec: one.spec, told: [] })
     }
+    const elsewhere = policy([port], {}, { namespace: 'other' })
+    const { spec, told } = fix([
+      { ...app(), metadata: { name: 'shop', namespace: 'eu' } },
+      elsewhere,
+    ])
+    assert.deepEqual({ spec, told }, { spec: elsewhere.spec, told: [] })
     const calico = {
       ...policy([port]),
       apiVersion: 'crd.projectcalico.org/v1',

@@ -46,11 +46,19 @@ test('no other ConfigMap gets that warning', () => {
     configMap('# shutdownDelay: 5s'),
     configMap('shutdownDelay: [5s'),
     configMap(DELAYED, { name: 'other' }),
-    configMap(DELAYED, { name: 'fence', namespace: 'other' }),
+    { ...configMap(''), data: { 'config.yaml': 'routes: [/a]', 'old.yaml': DELAYED } },
     { ...configMap(''), data: null },
   ]) {
     assert.deepEqual(warningsFor(other, annotatedPod('true')), [])
   }
+  const pod = annotatedPod('true')
+  const named = { ...pod, metadata: { ...pod.metadata, namespace: 'books' } }
+  assert.deepEqual(
+    warningsFor(configMap(DELAYED, { name: 'fence', namespace: 'other' }), named),
+    [],
+  )
+  // `helm template` leaves the namespace out of some objects.
+  assert.equal(warningsFor(configMap(DELAYED), named).length, 2)
 })
 
 test('a delay in the variable of a native sidecar gets a warning, also from the webhook', () => {

@@ -1,0 +1,33 @@
+/** Follows a port of a fenced Pod to the other container that listens there. Pure. */
+import { portsOf, resolvePort, type Fenced } from './cluster.ts'
+import { isForMetrics, type Neighbour } from './neighbours.ts'
+
+/** The containers that may serve an API on the port. `alias` is the name that a Service gives to it. */
+export function neighboursAt(
+  { pod, fence, neighbours }: Fenced,
+  target: string | number,
+  alias?: string | null,
+): Neighbour[] {
+  const number = resolvePort(pod, target)
+  if (number === undefined || number === fence.appPort || number === fence.proxyPort) return []
+  // A port need not be declared.
+  const isDeclared = portsOf(pod).some(({ containerPort }) => containerPort === number)
+  return neighbours
+    .filter(({ ports }) =>
+      isDeclared ? ports.some(({ containerPort }) => containerPort === number) : ports.length === 0,
+    )
+    .filter((neighbour) => !isForMetrics(neighbour, number, alias))
+}
+
+/** The container that passes requests from the port to the app, if one does. */
+export function findForwarder(
+  subject: Fenced,
+  target: string | number,
+  alias?: string | null,
+): Neighbour | undefined {
+  return neighboursAt(subject, target, alias).find(({ calls }) => calls === 'app')
+}
+
+export function describeForwarder({ name }: Neighbour, { fence }: Fenced): string {
+  return `container ${name} calls the app on port ${fence.localPort ?? ''}: let it call port ${fence.proxyPort} instead`
+}

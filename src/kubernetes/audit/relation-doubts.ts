@@ -1,0 +1,126 @@
+/** What the audit cannot follow from one object to another. Pure. */
+import { isTcp } from '../model/pod.ts'
+import { findBypasses, type Finding } from './bypasses.ts'
+import {
+  isFenced,
+  labels,
+  relate,
+  targetOf,
+  type Borrower,
+  type Cluster,
+  type Fenced,
+  type Objects,
+  type Read,
+  type Service,
+  type Subject,
+} from './cluster.ts'
+import { ONE_POD, type Doubt } from './doubts.ts'
+import { describeForwarder, neighboursAt } from './forwarders.ts'
+
+/** All doubts, including those about single objects. */
+export function findDoubts(cluster: Cluster): Doubt[] {
+  const fenced = cluster.subjects.filter(isFenced)
+  return [
+    ...cluster.doubts,
+    ...neighbourDoubts(cluster, fenced),
+    ...cluster.borrowers.flatMap((borrower) => borrowerDoubts(borrower, cluster.subjects)),
+    ...cluster.foreignPolicies.flatMap((policy) => foreignPolicyDoubts(policy, fenced)),
+    ...namespaceDoubts(cluster, fenced),
+  ]
+}
+
+function neighbourDoubts(cluster: Objects, fenced: readonly Fenced[]): Doubt[] {
+  const relations = relate(cluster)
+  const servicesOf = new Map<Subject, Service[]>(fenced.map((subject) => [subject, []]))
+  for (const service of cluster.services) {
+    for (const subject of relations.podsOf(service)) servicesOf.get(subject)?.push(service)
+  }
+  return fenced.flatMap((subject) => {
+    const { label, fence, neighbours } = subject
+    const reached = [
+      ...(servicesOf.get(subject) ?? [])
+        .flatMap(({ spec }) => (spec.ports ?? []).filter(isTcp))
+        .flatMap((port) => neighboursAt(subject, targetOf(port), port.name)),
+      ...neighbours
+        .flatMap(({ ports }) => ports.filter(({ hostPort }) => hostPort))
+        .flatMap(({ containerPort }) => neighboursAt(subject, containerPort)),
+    ]
+    return neighbours.flatMap((neighbour): Doubt[] => {
+      const { name, calls } = neighbour
+      // If clients reach it, that is a finding.
+      if (calls === 'app' && !reached.includes(neighbour)) {
+        const message = `writes may bypass the fence, because ${describeForwarder(neighbour, subject)}`
+        return [{ object: label, message }]
+      }
+      if (calls !== 'unknown' || !reached.includes(neighbour)) return []
+      const message = `clients reach container ${name}, and it is not known where that sends their requests: if to the app, let it call 127.0.0.1:${fence.proxyPort}, and add its ConfigMap to the input`
+      return [{ object: label, message }]
+    })
+  })
+}
+
+function mayShareNamespace(one: Read, other: Read): boolean {
+  return one.namespace === other.namespace || !one.hasNamespace || !other.hasNamespace
+}
+
+function borrowerDoubts(borrower: Borrower, subjects: readonly Subject[]): Doubt[] {
+  const { label: object, workload } = borrower
+  const lenders = subjects.filter(
+    (one) => one.workload === workload && mayShareNamespace(one, borrower),
+  )
+  if (lenders.length === 0) {
+    return [
+      { object, message: `it runs the Pods of ${workload}, which is not in the input: add it` },
+    ]
+  }
+  if (!lenders.filter(isFenced).some(({ fence }) => fence.sharedStore === undefined)) return []
+  return [{ object, message: `it may run two Pods of ${workload} at once, and ${ONE_POD}` }]
+}
+
+function foreignPolicyDoubts(policy: Read, fenced: readonly Fenced[]): Doubt[] {
+  const open = fenced.filter(
+    (one) => one.fence.openPort !== undefined && mayShareNamespace(one, policy),
+  )
+  const [first] = open
+  if (first === undefined) return []
+  const { openPort = '', proxyPort } = first.fence
+  const message = `only the NetworkPolicies of networking.k8s.io are read: if this one covers ${labels(open)}, make sure that it allows the sidecar's port (${proxyPort}), and not the app's (${openPort})`
+  return [{ object: policy.label, message }]
+}
+
+/** An object without a namespace gets one when it is applied. Finds what would be wrong in each that the input names. */
+function namespaceDoubts(cluster: Objects, fenced: readonly Fenced[]): Doubt[] {
+  const { subjects, services, policies, scalers } = cluster
+  const all: Read[] = [...subjects, ...services, ...policies, ...scalers]
+  if (fenced.length === 0 || all.every(({ hasNamespace }) => hasNamespace)) return []
+  const homes = fenced.every(({ hasNamespace }) => hasNamespace) ? fenced : all
+  const namespaces = new Set(homes.map(({ namespace }) => namespace))
+  // The findings are about this one.
+  namespaces.delete('default')
+  if (namespaces.size === 0) return []
+
+  const keyOf = ({ object, message }: Finding) => `${object}: ${message}`
+  const known = new Set(findBypasses(cluster).map(keyOf))
+  return [...namespaces].flatMap((namespace) =>
+    findBypasses(appliedTo(namespace, cluster))
+      .filter((finding) => !known.has(keyOf(finding)))
+      .map(({ object, message }) => ({
+        object,
+        message: `some objects name no namespace, so name it in all; if they are applied to namespace ${namespace}, then ${message}`,
+      })),
+  )
+}
+
+function appliedTo(namespace: string, cluster: Objects): Objects {
+  const move = <T extends Read>(objects: readonly T[]): T[] =>
+    objects
+      .filter((one) => !one.hasNamespace || one.namespace === namespace)
+      .map((one) => ({ ...one, namespace }))
+  return {
+    subjects: move(cluster.subjects),
+    services: move(cluster.services),
+    policies: move(cluster.policies),
+    slices: move(cluster.slices),
+    scalers: move(cluster.scalers),
+  }
+}
