@@ -118,6 +118,33 @@ describe('the chart', { skip }, () => {
     }
   })
 
+  test('has valid labels with any version, like that of the gateway', async (t) => {
+    const folder = await temporaryFolder(t)
+    const charts = {
+      'fencing-proxy-injector': 'certificate.source=cert-manager',
+      'fencing-proxy': 'api.selector.app=a,api.port=80,scope={/a}',
+    }
+    // Flux appends a revision. The long version is cut off just after its plus.
+    const long = (chart: string) => `0.4.0-${'a'.repeat(55 - chart.length)}+${'b'.repeat(30)}`
+    for (const [chart, settings] of Object.entries(charts)) {
+      for (const version of ['0.4.0+0a1b2c3d4e5f', long(chart)]) {
+        const flags = ['--version', version, '--app-version', version, '--destination', folder]
+        await helm('package', `deploy/helm/${chart}`, ...flags)
+        const values = ['--kube-version', '1.34.0', '--set', `image.repository=a,${settings}`]
+        const text = await helm('template', 'x', `${folder}/${chart}-${version}.tgz`, ...values)
+        const labels = readObjects(text)
+          .flatMap((object) => [
+            at(object, 'metadata.labels'),
+            at(object, 'spec.template.metadata.labels'),
+          ])
+          .flatMap((one): unknown[] => Object.values(one ?? {}))
+        assert.ok(labels.length > 0)
+        for (const value of labels)
+          assert.match(String(value), /^[a-z0-9]([\w.-]{0,61}[a-z0-9])?$/i)
+      }
+    }
+  })
+
   test('passes helm lint', async () => {
     await helm('lint', '--strict', 'deploy/helm/fencing-proxy-injector')
   })

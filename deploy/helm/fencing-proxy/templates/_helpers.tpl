@@ -70,11 +70,16 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- toDate "2006-01-02Z07" "1970-01-01Z" | mustDateModify $delay | mustDateModify "999ms" | unixEpoch }}
 {{- end }}
 
+{{/* A version may have a +, or be too long for a label. */}}
+{{- define "fencing-proxy.labelValue" -}}
+{{- regexReplaceAll "[^A-Za-z0-9._-]" . "_" | trunc 63 | trimAll "._-" }}
+{{- end }}
+
 {{- define "fencing-proxy.labels" -}}
 {{ include "fencing-proxy.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "fencing-proxy.labelValue" .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+helm.sh/chart: {{ include "fencing-proxy.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
 {{- end }}
 
 {{/* Whether the cluster assigns users to containers, and refuses any other: "true" or "". */}}
