@@ -17,6 +17,8 @@ export interface Reply {
 export interface Write {
   readonly job: number
   readonly token: number | string
+  /** The name of the lock, if the sidecar has `declare`. */
+  readonly name?: string
   /** Identifies the write in the API's journal. */
   readonly id?: string
   /** How long the API works on it. `held` means until the test finishes it. */
@@ -42,11 +44,12 @@ export class Client {
     }
   }
 
-  write({ job, token, id = '', workMs = 0 }: Write): Promise<Reply> {
+  write({ job, token, name, id = '', workMs = 0 }: Write): Promise<Reply> {
     // A lease's token ends with a seal.
     const owner = Number.parseInt(String(token))
     const body = JSON.stringify({ owner, id, workMs })
-    return this.send({ method: 'PUT', path: `/jobs/${job}/state`, token, body })
+    const headers = name === undefined ? {} : { 'Fencing-Token-Scope': name }
+    return this.send({ method: 'PUT', path: `/jobs/${job}/state`, token, headers, body })
   }
 
   close(): void {

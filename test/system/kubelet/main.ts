@@ -6,6 +6,7 @@ import { describe } from 'node:test'
 import { startCluster } from './cluster.ts'
 import { testCompose } from './compose.ts'
 import { testInjector } from './injector.ts'
+import { testLockNames } from './lock-names.ts'
 import { testPostgres } from './postgres.ts'
 import { testSqlite } from './sqlite.ts'
 import { shared } from './suite.ts'
@@ -15,6 +16,7 @@ describe('Kubernetes', () => {
   describe('the injector’s chart', () => testInjector(cluster))
   describe('the SQLite sample', () => testSqlite(cluster))
   describe('the PostgreSQL sample', () => testPostgres(cluster))
+  describe('lock names', () => testLockNames(cluster))
 })
 
 describe('the Compose sample', testCompose)

@@ -132,16 +132,24 @@ async function findLeader(workload: Workload, pods: readonly Pod[]): Promise<Pod
 }
 
 function deploySample(t: Lifetime, cluster: Cluster): Promise<Workload> {
+  const store = 'fencing-proxy.io/store: postgres'
+  return deployWithPostgres(t, cluster, {
+    'replicas: 3': `replicas: ${REPLICAS}`,
+    [store]: `${store}\n        fencing-proxy.io/leases: 'true'`,
+  })
+}
+
+/** Deploys the PostgreSQL sample, with these changes of its text. */
+export function deployWithPostgres(
+  t: Lifetime,
+  cluster: Cluster,
+  replacements: Record<string, string>,
+): Promise<Workload> {
   const secret = {
     apiVersion: 'v1',
     kind: 'Secret',
     metadata: { name: 'jobs-db-app' },
     stringData: DATABASE,
   }
-  const store = 'fencing-proxy.io/store: postgres'
-  const objects = readSample('annotated-deployment.yaml', {
-    'replicas: 3': `replicas: ${REPLICAS}`,
-    [store]: `${store}\n        fencing-proxy.io/leases: 'true'`,
-  })
-  return deploy(t, cluster, [secret, ...objects])
+  return deploy(t, cluster, [secret, ...readSample('annotated-deployment.yaml', replacements)])
 }
