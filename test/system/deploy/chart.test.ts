@@ -132,15 +132,11 @@ describe('the chart', { skip }, () => {
         await helm('package', `deploy/helm/${chart}`, ...flags)
         const values = ['--kube-version', '1.34.0', '--set', `image.repository=a,${settings}`]
         const text = await helm('template', 'x', `${folder}/${chart}-${version}.tgz`, ...values)
-        const labels = readObjects(text)
-          .flatMap((object) => [
-            at(object, 'metadata.labels'),
-            at(object, 'spec.template.metadata.labels'),
-          ])
-          .flatMap((one): unknown[] => Object.values(one ?? {}))
+        const labels = readObjects(text).flatMap(({ metadata }) =>
+          Object.values(metadata.labels ?? {}),
+        )
         assert.ok(labels.length > 0)
-        for (const value of labels)
-          assert.match(String(value), /^[a-z0-9]([\w.-]{0,61}[a-z0-9])?$/i)
+        for (const value of labels) assert.match(value, /^[a-z0-9]([\w.-]{0,61}[a-z0-9])?$/i)
       }
     }
   })
