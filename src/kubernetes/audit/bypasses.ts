@@ -143,7 +143,7 @@ function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[
     )
   }
   const { storeVolume } = fence
-  if (storeVolume !== undefined && !storeVolume.persistentVolumeClaim && !fence.sharedStore) {
+  if (storeVolume !== undefined && !storeVolume.persistentVolumeClaim) {
     add(
       'ephemeral-store',
       `volume ${storeVolume.name} is lost with the Pod, and every mark with it: use a PersistentVolumeClaim`,
@@ -342,7 +342,7 @@ function checkService(service: Service, relations: Relations): Finding[] {
   // A manifest is not another replica beside the live Pods that it describes.
   const live = fenced.filter((one) => one.live)
   const replicas = live.length > 0 ? live : fenced
-  const alone = replicas.filter(({ fence }) => fence.sharedStore === undefined)
+  const alone = replicas.filter(({ fence }) => fence.hasOwnStore)
   const stores = new Set(replicas.flatMap(({ fence }) => fence.sharedStore ?? []))
   if (stores.size > 1 || (stores.size === 1 && alone.length > 0)) {
     const names = [...stores, ...(alone.length > 0 ? [`the own store of ${labels(alone)}`] : [])]
@@ -401,7 +401,7 @@ function checkScaler({ label, namespace, spec }: Scaler, fenced: readonly Fenced
   const workload = `${kind ?? 'Deployment'} ${name}`
   const most = spec.maxReplicas ?? spec.maxReplicaCount ?? 100
   const alone = fenced.some(
-    (one) => one.workload === workload && one.namespace === namespace && !one.fence.sharedStore,
+    (one) => one.workload === workload && one.namespace === namespace && one.fence.hasOwnStore,
   )
   if (most <= 1 || !alone) return []
   return [

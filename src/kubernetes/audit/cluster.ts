@@ -303,10 +303,12 @@ export class Cluster {
   #checkOwnStore(object: Manifest, settings: SidecarSettings, fence: PodFence): void {
     if (fence.sharedStore !== undefined) return
     const warnings = replicaWarnings(object, fence)
-    // One Pod with a volume works with any store.
-    if (warnings.length === 0 && fence.mountsStore) return
-    if (!settings.isKnown('store.type'))
-      return this.#doubt(object, [unknown(settings, 'store.type')])
+    // One Pod with a claim works with any store.
+    if (warnings.length === 0 && fence.mountsStore && fence.hasOwnStore) return
+    if (!settings.isKnown('store.type')) {
+      this.#doubt(object, [unknown(settings, 'store.type')])
+      return
+    }
     if (!fence.mountsStore) this.#note(object, [NO_VOLUME])
     this.warnings.push(...warnings.map((warning) => ({ ...warning, object: nameOf(object) })))
   }

@@ -33,13 +33,15 @@ export interface PodFence {
   readonly native: boolean
   /** The volume with the app's socket, if it listens on one. */
   readonly socketVolume: string | undefined
+  /** Whether the store is SQLite. If the settings do not say, a claim for the marks counts as evidence. */
+  readonly hasOwnStore: boolean
   /** Whether a volume is mounted where SQLite would keep the marks. */
   readonly mountsStore: boolean
-  /** The volume with the marks; undefined if a StatefulSet is going to add it, or if the store is shared. */
+  /** The volume with the marks; undefined if a StatefulSet is going to add it, or without a store of its own. */
   readonly storeVolume: Volume | undefined
   /**
    * The store that replicas share, such as `postgres jobs_api (Secret jobs-db-app)`. Pods with the same one
-   * are one fence. Undefined if the Pod has a store of its own.
+   * are one fence. Undefined if the Pod has a store of its own, or if that is not known.
    */
   readonly sharedStore: string | undefined
 }
@@ -64,6 +66,10 @@ export function readFence(
   const storeVolume = volumeAt(container, storePath)
   const appPort = appPortOf(pod, settings)
   const sharedStore = readSharedStore(pod, settings)
+  const volume = pod.spec.volumes?.find(({ name }) => name === storeVolume)
+  // A StatefulSet adds the volumes of its claims later.
+  const isOnClaim = storeVolume !== undefined && (!volume || Boolean(volume.persistentVolumeClaim))
+  const hasOwnStore = sharedStore === undefined && (settings.isKnown('store.type') || isOnClaim)
   const redirect = findContainer(pod, REDIRECT)?.container
   // The rules of iptables cover only connections from outside the Pod.
   const redirectsInside = isList(redirect?.['command']) && redirect['command'][0] === 'nft'
@@ -77,10 +83,8 @@ export function readFence(
     native: list === 'initContainers',
     socketVolume: socket === undefined ? undefined : volumeAt(container, socket),
     mountsStore: storeVolume !== undefined,
-    storeVolume:
-      sharedStore === undefined
-        ? pod.spec.volumes?.find(({ name }) => name === storeVolume)
-        : undefined,
+    hasOwnStore,
+    storeVolume: hasOwnStore ? volume : undefined,
     sharedStore,
   }
 }
@@ -143,13 +147,14 @@ function portIn(address: string | undefined): number | undefined {
 
 const LOCAL_URL = /^http(s?):\/\/(\[?127\.[\d.]+\]?|localhost|\[::1\]|0\.0\.0\.0)(?=[:/]|$)/i
 
-/** Where the app listens in this Pod. If that is not known, the Pod's first port counts. */
+/** Where the app listens in this Pod. If only an unknown file says so, the Pod's first port counts. */
 function appPortOf(pod: Pod, settings: SidecarSettings): number | undefined {
-  if (!settings.isKnown('upstream.url')) {
+  const upstream = settings.text('upstream.url')?.trim() ?? ''
+  if (upstream === '' && settings.hasFile) {
     const others = pod.spec.containers.filter((one) => one !== settings.container)
     return others.flatMap(({ ports }) => ports ?? []).find(isTcp)?.containerPort
   }
-  const upstream = settings.text('upstream.url')?.trim() ?? ''
+  if (!settings.isKnown('upstream.url')) return undefined
   const [, tls, host] = LOCAL_URL.exec(upstream) ?? []
   return host === undefined ? undefined : (portIn(upstream) ?? (tls === '' ? 80 : 443))
 }

@@ -22,6 +22,7 @@ import { DATA, findSidecar } from './sidecar.ts'
 export interface SidecarSettings extends Placed {
   /** Whether it has `--observe`. */
   readonly observes: boolean
+  readonly hasFile: boolean
   /** The sources of settings that are not known, such as `Secret db`. */
   readonly unread: readonly string[]
   /** The value of a key such as `upstream.url`, unchecked and without defaults. */
@@ -68,6 +69,7 @@ export function readSidecarSettings(
   return {
     ...placed,
     observes: flags.observe === true,
+    hasFile: path !== undefined,
     unread,
     value,
     text,

@@ -278,6 +278,13 @@ describe('a sidecar that was written manually', () => {
     assertNotChecked(/observe/, written(fromFile), configMap('fence', { main: observing }), ...rest)
   })
 
+  test('gets no finding from a guess about its variables', () => {
+    const envFrom = [{ secretRef: { name: 'fence' } }]
+    assertNotChecked(/upstream\.url/, written({ envFrom }), service(8080))
+    const volumeMounts = [{ ...marks, name: 'scratch' }]
+    assertNotChecked(/store\.type/, written({ env, envFrom, volumeMounts }), ...rest)
+  })
+
   test('has the findings of an injected one about its store', () => {
     assertFound(/^several-replicas: /, written({ env }, { replicas: 2 }), ...rest)
     assertFound(/^rolling-update: /, written({ env }, { strategy: null }), ...rest)
