@@ -2,10 +2,9 @@
 import type { Pod } from '../model/pod.ts'
 import type { AppPort } from './app-port.ts'
 import type { Move } from './move.ts'
-import { readFence, takesOverName } from './pod-fence.ts'
 import { findBypassPorts } from './protocol.ts'
 import { CHECK_COMMAND, type PodSettings } from './settings.ts'
-import { OWN_PORT_NAME } from './sidecar.ts'
+import { ADMIN_PORT_NAME, findSidecar, OWN_PORT_NAME } from './sidecar.ts'
 
 /** The steering options, or undefined if the Pod has chosen one. */
 export function listSteerings(
@@ -14,9 +13,11 @@ export function listSteerings(
   app: AppPort,
   prefix: string,
 ): string | undefined {
-  const former = readFence(pod)
+  const ports = findSidecar(pod)?.container.ports ?? []
   // `inject -f` has made this Pod, and what routes to it.
-  const isInjected = former !== undefined && takesOverName(former)
+  const isInjected = ports.some(
+    ({ name }) => name && ![ADMIN_PORT_NAME, OWN_PORT_NAME].includes(name),
+  )
   if (wanted.isSteered || isInjected) return undefined
   const number = String(app.port.containerPort)
   const variable = app.container.env?.find(({ value }) => value === number)?.name ?? 'PORT'

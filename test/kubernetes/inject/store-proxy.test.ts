@@ -7,6 +7,7 @@ import {
   assertApproved,
   assertNotChecked,
   deployment,
+  FLAGS,
   NAMED,
   policy,
   POSTGRES,
@@ -79,4 +80,13 @@ test('a container that may serve the store, and stops too early, gets a warning'
     assert.match(findWarnings({ kind: 'Deployment', ...deployment(pod) }, INJECTOR).join(), warning)
   }
   assertApproved(deployment(podWith([TUNNEL], { ...SQLITE, ...NAMED })), policy(15080))
+})
+
+test('a sidecar that the user has listed after such a container stays there', () => {
+  const pod = podWith([TUNNEL, { name: 'fencing-proxy', image: INJECTOR.image }, MIGRATE])
+  assert.equal(orderOf(pod), 'tunnel fencing-proxy migrate')
+  assertApproved(
+    deployment(podWith([TUNNEL, { name: 'fencing-proxy', image: FLAGS.image }])),
+    policy(15080),
+  )
 })
