@@ -85,11 +85,6 @@ export function ahead(at: string | null | undefined, now: number): string {
   return at == null ? '' : `in ${duration(Date.parse(at) - now)}`
 }
 
-/** `03:10 UTC (2 min ago)` */
-export function pastTime(at: number, now: number): string {
-  return `${zonedTime(at, now)} (${duration(now - at)} ago)`
-}
-
 /** `31 s`, or `3 min 40 s, until 03:16 UTC` */
 export function timeLeft(until: number, now: number): string {
   const left = duration(until - now)

@@ -26,7 +26,7 @@ const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: Reg
   ],
   [
     '/jobs/202',
-    /^The API aborted a write of worker-p.*worker-q owns the scope now/,
+    /^worker-q has to wait .* a write of worker-p may still take effect/,
     /^Wait \d+ min.* Then worker-q writes\./,
   ],
   ['/jobs/88', /^worker-m holds it for another .*, and was heard from /, /^Nothing\./],

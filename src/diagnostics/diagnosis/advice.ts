@@ -160,14 +160,10 @@ function onSettling(
   { who, queues }: Waiting,
   { unblockedBy }: Behind<'settling'>,
 ): Advice[] {
-  const { now } = situation
   const then = `Then ${who} ${queues ? 'writes' : 'can try again'}.`
-  if (waitOf(situation) === 'soon') {
-    const left = duration(unblockedBy - now)
-    return [nothing(`The API gets another ${left} to finish what it may have received. ${then}`)]
-  }
-  const why = `The setting settle gives the API that long to finish what it may have received. ${then}`
-  return [{ what: `Wait ${timeLeft(unblockedBy, now)}.`, why }, NO_RESTART]
+  const why = `After an unknown outcome, or a status such as 202, 502 or 504, the API gets time to finish. ${then}`
+  if (waitOf(situation) === 'soon') return [nothing(why)]
+  return [{ what: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }, NO_RESTART]
 }
 
 function onLease(situation: Situation, { who }: Waiting, blocker: Behind<'lease'>): Advice[] {

@@ -38,8 +38,9 @@ export function wasLetThrough({ event, result }: HistoryEntry): boolean {
   return event === 'write_passed' || result === OBSERVED
 }
 
-/** Why these writes were refused, or would have been, unless that is a stale token. */
+/** Why these writes were refused, or would have been. */
 export function causeOf({ event, result = 'refused' }: HistoryEntry): string | undefined {
+  if (event === 'stale_write') return 'stale'
   if (event === 'unissued_write') return 'unissued'
   return event === 'write_refused' || event === 'write_passed' ? result : undefined
 }

@@ -90,7 +90,7 @@ function ownedUntil({ view, owners }: Situation, owner: Owner): number | undefin
       event === 'raised_by_hand' && isOlder(owner.token, token) && !isOlder(view.mark, token),
   )
   const ends = [
-    view.lease?.token === owner.token ? undefined : owner.ended?.at,
+    view.lease?.token === owner.token ? undefined : owner.endedAt,
     ...owners.slice(owners.indexOf(owner) + 1).map(({ tookOver }) => tookOver),
     ...raises.map(({ at }) => Date.parse(at)),
   ].filter((at) => at !== undefined)
@@ -191,8 +191,8 @@ function noteOn(situation: Situation, owner: Owner): Lane['note'] {
   if (blocker?.is === 'lease' && blocker.isSilent) {
     return { text: `silent for ${duration(now - blocker.heardAt)}`, tone: 'wait' }
   }
-  if (view.lease === undefined && owner.ended !== undefined) {
-    return { text: `owner until ${clockTime(owner.ended.at, now)}` }
+  if (view.lease === undefined && owner.endedAt !== undefined) {
+    return { text: `owner until ${clockTime(owner.endedAt, now)}` }
   }
   return owner.tookOver === undefined
     ? undefined

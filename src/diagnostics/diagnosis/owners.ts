@@ -12,18 +12,16 @@ export interface Owner {
   /** When it took the scope over. All times are ms since 1970. */
   readonly tookOver: number | undefined
   /** When its lease ended. */
-  readonly ended: { readonly at: number; readonly how: LeaseEnd } | undefined
+  readonly endedAt: number | undefined
   /** Its history entries, oldest first. */
   readonly entries: readonly HistoryEntry[]
 }
 
-export type LeaseEnd = 'expired' | 'released' | 'abandoned' | 'manual'
-
-const ENDS: ReadonlyMap<HistoryEvent, LeaseEnd> = new Map([
-  ['lease_expired', 'expired'],
-  ['lease_released', 'released'],
-  ['lease_abandoned', 'abandoned'],
-  ['released_by_hand', 'manual'],
+const ENDS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
+  'lease_expired',
+  'lease_released',
+  'lease_abandoned',
+  'released_by_hand',
 ])
 
 /** Events whose token belongs to an owner. Tokens of other events may be invented, or were never recorded. */
@@ -88,16 +86,12 @@ function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[
   const firstUse = wasSetManually(view) ? entries[0]?.at : undefined
   const since = firstUse ?? (wasResumed(view) ? undefined : view.raisedAt)
   if (token === view.mark && since !== undefined) times.push(Date.parse(since))
-  // A manual release is also recorded as `lease_released`.
-  const end =
-    entries.find(({ event }) => event === 'released_by_hand') ??
-    entries.findLast(({ event }) => ENDS.has(event))
-  const how = end && ENDS.get(end.event)
+  const end = entries.findLast(({ event }) => ENDS.has(event))
   return {
     token,
     name: nameOf(view, token, entries),
     tookOver: times.length === 0 ? undefined : Math.min(...times),
-    ended: end && how && { at: Date.parse(end.at), how },
+    endedAt: end && Date.parse(end.at),
     entries,
   }
 }
@@ -169,7 +163,7 @@ const NOWHERE: ReadonlySet<string> = new Set(['unix:', 'unknown'])
  * Whether this token never reached a client: the lease was abandoned first, and the same client retried. Each
  * attempt gets a new token.
  */
-function isAttempt({ ended, entries, name }: Owner, next: Owner | undefined): boolean {
-  if (next === undefined || ended?.how !== 'abandoned') return false
+function isAttempt({ entries, name }: Owner, next: Owner | undefined): boolean {
+  if (next === undefined || entries.length === 0) return false
   return next.name === name && entries.every(({ event }) => event === 'lease_abandoned')
 }

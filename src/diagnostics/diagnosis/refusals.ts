@@ -63,8 +63,8 @@ export function describeUnowned(
   return [...sentences, ...gaps(known).map(plainText)]
 }
 
-/** These causes are in the store, the API or the network. The findings say whether they last. */
-const NO_MISTAKES = new Set(['busy', 'unavailable', 'unreachable', 'incomplete'])
+/** A stale token may be that of a former owner. The others are in the store, the API or the network. */
+const NO_MISTAKES = new Set(['stale', 'busy', 'unavailable', 'unreachable', 'incomplete'])
 
 const MAX_CAUSES = 6
 

@@ -94,7 +94,7 @@ export function situationOf(whole: ScopeView, settings: ScopeSettings, now: numb
     token: view.mark,
     name: undefined,
     tookOver: undefined,
-    ended: undefined,
+    endedAt: undefined,
     entries: [],
   }
   const waiting = [...waitsOf(view, owner, now), ...asksOf(view)].toSorted(

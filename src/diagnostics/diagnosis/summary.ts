@@ -48,10 +48,8 @@ export function groupScopes(overview: Overview): Group[] {
     { title: 'Continues automatically', tone: 'wait', scopes: those('soon') },
     { title: 'No response yet', tone: 'wait', scopes: those('slow') },
     { title: 'Queued for a lease', scopes: those('queued') },
-    { title: 'Late writes refused', tone: 'refused', scopes: late(recent, false, now) },
-    { title: 'Late writes let through', tone: 'refused', scopes: late(recent, true, now) },
-    { title: 'Other writes refused', tone: 'refused', scopes: errors(recent, false) },
-    { title: 'Other writes that would be refused', tone: 'refused', scopes: errors(recent, true) },
+    { title: 'Writes refused', tone: 'refused', scopes: refusals(recent, false, now) },
+    { title: 'Writes let through', tone: 'refused', scopes: refusals(recent, true, now) },
   ]
   const listed = new Set(groups.flatMap(({ scopes }) => scopes.map(({ scope }) => scope)))
   // These would distract from the waits.
@@ -105,25 +103,17 @@ function stateOf(situation: Situation): string {
   return `${first.who} has waited for ${duration(now - first.since)}`
 }
 
-function late(recent: readonly RecentEntry[], isForwarded: boolean, now: number): Line[] {
-  const stale = recent.filter(
-    (entry) => entry.event === 'stale_write' && wasLetThrough(entry) === isForwarded,
-  )
-  return linesOf(stale, (entry) => {
-    const { count, at, senders } = entry
-    const time = clockTime(Date.parse(at), now)
-    const times = count === 1 ? `at ${time}` : `${thousands(count)} times since ${time}`
-    return `${andOthers(senderOf(entry), senders)}, ${times}`
-  })
-}
-
-/** Writes that were refused, or would be, for a reason other than a stale token. */
-function errors(recent: readonly RecentEntry[], isForwarded: boolean): Line[] {
+/** Writes that were refused, or would have been. */
+function refusals(recent: readonly RecentEntry[], isForwarded: boolean, now: number): Line[] {
   const refused = recent.filter(
     (entry) => causeOf(entry) !== undefined && wasLetThrough(entry) === isForwarded,
   )
-  const describe = (entry: RecentEntry) =>
-    `${andOthers(senderOf(entry), entry.senders)}, ${nameReason(causeOf(entry) ?? '')}`
+  const describe = (entry: RecentEntry) => {
+    const { count, at, senders } = entry
+    const time = clockTime(Date.parse(at), now)
+    const times = count === 1 ? `at ${time}` : `${thousands(count)} times since ${time}`
+    return `${andOthers(senderOf(entry), senders)}, ${nameReason(causeOf(entry) ?? '')}, ${times}`
+  }
   return linesOf(refused, describe, 3)
 }
 

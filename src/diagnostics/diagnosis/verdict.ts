@@ -1,19 +1,8 @@
-import type { HistoryEntry } from '../history/history.ts'
 import { formatToken } from '../../base/token.ts'
 import type { ScopeView } from '../views.ts'
-import {
-  MINUTE,
-  ago,
-  pastTime,
-  counted,
-  duration,
-  readable,
-  strong,
-  timeLeft,
-  type RichText,
-} from '../words.ts'
+import { ago, counted, duration, readable, strong, timeLeft, type RichText } from '../words.ts'
 import { resetOf, type HighMark } from './high-mark.ts'
-import { senderOf, wasResumed, type LeaseEnd } from './owners.ts'
+import { senderOf, wasResumed } from './owners.ts'
 import {
   ownerName,
   isUnowned,
@@ -135,31 +124,12 @@ function behindSettle(
   first: Waiting,
   { token, unblockedBy }: Behind<'settling'>,
 ): RichText {
-  const { now, owner, owners } = situation
-  if (token === undefined) {
-    const wait = waits(`has to wait for up to ${timeLeft(unblockedBy, now)}`)
-    const why = `: older ${SILENT_WRITES} may still take effect.`
-    return [strong(first.who), ' ', wait, why]
-  }
-  const entries = owners.find((each) => each.token === token)?.entries ?? []
-  const unknown = entries.findLast(({ event }) => event === 'outcome_unknown')
-  const who = strong(ownerName(situation, token))
-  const cause =
-    unknown === undefined
-      ? [
-          'The API may still be working on a write of ',
-          who,
-          ', for example after a 202, 502 or 504. ',
-        ]
-      : [...describeUnknownOutcome(who, unknown), ', so nobody knows whether it took effect. ']
-  const goesOn = waits(`continues in ${duration(unblockedBy - now)}`)
-  return [
-    ...cause,
-    strong(ownerName(situation, owner.token)),
-    ' owns the scope now and ',
-    goesOn,
-    '.',
-  ]
+  const wait = waits(`has to wait for up to ${timeLeft(unblockedBy, situation.now)}`)
+  const writes =
+    token === undefined
+      ? [`older ${SILENT_WRITES}`]
+      : ['a write of ', strong(ownerName(situation, token))]
+  return [strong(first.who), ' ', wait, ': ', ...writes, ' may still take effect.']
 }
 
 function describeLease({ now }: Situation, blocker: Behind<'lease'>): RichText {
@@ -176,38 +146,18 @@ function describeAsks({ waiting }: Situation, first: Waiting): RichText {
   return [strong(first.who), `${others} for it.`]
 }
 
-function describeUnknownOutcome(who: RichText[number], unknown: HistoryEntry): RichText {
-  if (unknown.result === 'reset') return ['The API aborted a write of ', who]
-  if (unknown.result === 'timeout') return ['A write of ', who, ' timed out']
-  return ['A write of ', who, ' was aborted']
-}
-
 /** Who owns a scope in which nobody has to wait. */
 function ownership(situation: Situation): RichText {
-  const { view, now, owner, blocker, waiting } = situation
+  const { view, owner, blocker, waiting } = situation
   const name = strong(ownerName(situation, owner.token))
   const [asking] = waiting
   if (asking !== undefined)
     return ['Nobody holds it, and ', strong(asking.who), ' has asked for it.']
   if (isUnowned(situation, owner.token))
     return ['Nobody has taken the scope over since its mark was set.']
-  if (view.lease === undefined && owner.ended !== undefined) {
-    const ended = `${ENDED[owner.ended.how]} ${pastTime(owner.ended.at, now)}`
-    return ['Nobody holds it. The last owner was ', name, `; ${ended}.`]
-  }
+  if (view.lease === undefined && owner.endedAt !== undefined)
+    return ['Nobody holds it. The last owner was ', name, '.']
   if (blocker?.is === 'lease') return describeLease(situation, blocker)
   if (owner.name === undefined && owner.entries.length === 0) return ['Its owner is not known.']
-  const writes = owner.entries.filter(({ event }) => event === 'write')
-  const wroteAt = Math.max(...writes.map((write) => Date.parse(write.until)))
-  if (view.writes.length > 0 || now - wroteAt < 5 * MINUTE)
-    return [name, ' owns it, and has written recently.']
-  if (writes.length === 0) return [name, ' owns it.']
-  return [name, ` owns it, and wrote last at ${pastTime(wroteAt, now)}.`]
-}
-
-const ENDED: Readonly<Record<LeaseEnd, string>> = {
-  expired: 'its lease expired at',
-  released: 'it released its lease at',
-  abandoned: 'its lease request was abandoned at',
-  manual: 'its lease was ended manually at',
+  return [name, ' owns it.']
 }

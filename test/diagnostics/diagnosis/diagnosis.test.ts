@@ -149,10 +149,7 @@ describe('a lease', () => {
     const history = [leaseEvent('03:05:00', 'lease_released', '42', 'worker-m')]
     const { lease, ...free } = { ...LATE, history }
     assert.equal(lease?.holder, 'worker-m')
-    assert.equal(
-      verdict(free),
-      'Nobody holds it. The last owner was worker-m; it released its lease at 03:05 UTC (7 min 40 s ago).',
-    )
+    assert.equal(verdict(free), 'Nobody holds it. The last owner was worker-m.')
   })
 })
 
@@ -160,10 +157,10 @@ describe('an unknown outcome', () => {
   it('holds newer owners up for some seconds', () => {
     assert.equal(
       verdict(SETTLING),
-      'The API aborted a write of worker-p, so nobody knows whether it took effect. worker-q owns the scope now and continues in 2 s.',
+      'worker-q has to wait for up to 2 s: a write of worker-p may still take effect.',
     )
     assert.deepEqual(advice(SETTLING), [
-      'Nothing. The API gets another 2 s to finish what it may have received. Then worker-q writes.',
+      'Nothing. After an unknown outcome, or a status such as 202, 502 or 504, the API gets time to finish. Then worker-q writes.',
     ])
   })
 })

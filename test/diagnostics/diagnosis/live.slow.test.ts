@@ -100,7 +100,7 @@ test('the suggested remedies end the alarm, and show reports them', async (t) =>
   for (const token of [44, TIMESTAMP]) await write(proxy.port, token)
   const { title, verdict, advice } = await look(proxy)
   assert.equal(title, 'All is well.')
-  assert.match(verdict, /owns it, and has written recently/)
+  assert.match(verdict, /owns it/)
   assert.match(advice, /token\.max/)
 })
 
@@ -113,7 +113,7 @@ test('stale writes from four addresses are all listed', async (t) => {
   const { view, groups } = await look(proxy)
   const stale = historyLinesOf(view.history).filter(({ event }) => event === 'stale_write ×2')
   assert.deepEqual(stale.map(({ who }) => who).toSorted(), addresses)
-  assert.match(groups[0]?.scopes[0]?.text ?? '', /and three others, 8 times/)
+  assert.match(groups[0]?.scopes[0]?.text ?? '', /and three others, stale token, 8 times/)
 })
 
 test('a silent holder needs attention while others are refused its lease, although nobody waits', async (t) => {

@@ -28,8 +28,9 @@ test('a settle of a minute counts down, and a much longer one is a warning', () 
   assert.deepEqual([severity, title], ['warning', 'New owners are blocked in one scope.'])
 })
 
-test('the verdict explains how a write with a response can still be settling', () => {
-  assert.match(verdictOf(AFTER_504), /write of worker-p, for example after a 202, 502 or 504\./)
+test('the diagnosis explains how a write with a response can still be settling', () => {
+  assert.match(verdictOf(AFTER_504), /45 s: a write of worker-p may still take effect\./)
+  assert.match(diagnosisOf(AFTER_504, SETTINGS, NOW).advice[0]?.why ?? '', /202, 502 or 504/)
 })
 
 test('a settling write is shown before any newer owner waits for it', () => {

@@ -43,9 +43,9 @@ describe('the first thing to read', () => {
       '  /jobs/204: worker-x has been silent for 2 h',
       'Continues automatically',
       '  /jobs/202: worker-q, in 2 s',
-      'Late writes refused',
-      '  /jobs/88: worker-k, 4 times since 03:01',
-      '  /jobs/17: worker-a, at 03:02',
+      'Writes refused',
+      '  /jobs/88: worker-k, stale token, 4 times since 03:01',
+      '  /jobs/17: worker-a, stale token, at 03:02',
     ])
   })
 
@@ -93,8 +93,8 @@ describe('the first thing to read', () => {
     assert.deepEqual(lines(CALM), [
       'All is well.',
       HEALTHY,
-      'Late writes refused',
-      '  /jobs/88: worker-k, 4 times since 03:01',
+      'Writes refused',
+      '  /jobs/88: worker-k, stale token, 4 times since 03:01',
       'New owners',
       '  /jobs/1031: worker-d, since 03:10',
       '  /jobs/17: worker-c, since 03:08',
@@ -155,12 +155,10 @@ describe('the first thing to read', () => {
       entry('03:01:07', { ...write, event: 'unissued_write', result: 'observed' }),
     ]
     assert.deepEqual(lines({ ...CALM, recent }).slice(2), [
-      'Late writes let through',
-      '  /jobs/88: 10.1.4.9, at 03:01',
-      'Other writes refused',
-      '  /jobs/88: 10.1.4.9, no token; 10.1.4.9, malformed token',
-      'Other writes that would be refused',
-      '  /jobs/88: 10.1.4.9, token not issued',
+      'Writes refused',
+      '  /jobs/88: 10.1.4.9, no token, at 03:01; 10.1.4.9, malformed token, at 03:01',
+      'Writes let through',
+      '  /jobs/88: 10.1.4.9, stale token, at 03:01; 10.1.4.9, token not issued, at 03:01',
     ])
   })
 

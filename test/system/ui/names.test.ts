@@ -16,8 +16,8 @@ test('the page shows names and User-Agent as text', { skip: withoutBrowser }, as
   await request(port, { method: 'PUT', path: '/x', headers: { 'User-Agent': HTML } })
 
   const { page, end } = await visit(browser, `http://127.0.0.1:${adminPort}`)
-  await page.getByRole('heading', { name: 'One path was changed under two names.' }).waitFor()
-  const cells = await page.locator('.rows td.name').allTextContents()
+  await page.getByRole('heading', { name: /^One path was changed under two names/ }).waitFor()
+  const cells = await page.locator('.deployment td.name').allTextContents()
   const long = `\ufffd${'x'.repeat(38)}…${'x'.repeat(20)}`
   assert.deepEqual(cells, ['PUT /x', `127.0.0.1 (${HTML})`, long, HTML])
   assert.equal(await page.locator('img').count(), 0)
