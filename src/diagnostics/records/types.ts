@@ -1,36 +1,45 @@
 /** The types and constants of the records. `schema.ts` describes the fields. The page imports this file, so it loads nothing. */
 import type * as z from 'zod'
-import type * as schema from './schema.ts'
+import type { createSchema } from './schema.ts'
 
-export type Records = z.infer<typeof schema.records>
-export type Mode = z.infer<typeof schema.mode>
-export type RouteKey = z.infer<typeof schema.routeKey>
-export type RouteRecord = z.infer<typeof schema.routeRecord>
-export type RecentWrites = z.infer<typeof schema.recentWrites>
-export type RecentWrite = z.infer<typeof schema.recentWrite>
-export type StaleWrite = z.infer<typeof schema.staleWrite>
-export type TokenlessWrite = z.infer<typeof schema.tokenlessWrite>
-export type RefusalGroup = z.infer<typeof schema.refusalGroup>
-export type DroppedRefusals = z.infer<typeof schema.droppedRefusals>
-export type Answers = z.infer<typeof schema.answers>
-export type Streak = z.infer<typeof schema.streak>
-export type Example = z.infer<typeof schema.example>
-export type SlowWrite = z.infer<typeof schema.slowWrite>
-export type TimedOutWrite = z.infer<typeof schema.timedOutWrite>
-export type UnfinishedWrite = z.infer<typeof schema.unfinishedWrite>
-export type LeaseRecord = z.infer<typeof schema.leaseRecord>
-export type InvalidRecord = z.infer<typeof schema.invalidRecord>
-export type InvalidGroup = z.infer<typeof schema.invalidGroup>
-export type LostMarks = z.infer<typeof schema.lostMarks>
-export type FloorRefusal = z.infer<typeof schema.floorRefusal>
-export type NameRecord = z.infer<typeof schema.nameRecord>
-export type NameUse = z.infer<typeof schema.nameUse>
-export type Change = z.infer<typeof schema.change>
-export type Conflict = z.infer<typeof schema.conflict>
-export type NameWrites = z.infer<typeof schema.nameWrites>
-export type RefusedRecord = z.infer<typeof schema.refusedRecord>
-export type RefusedPeriod = z.infer<typeof schema.refusedPeriod>
-export type FailedHandshake = z.infer<typeof schema.failedHandshake>
+export type Records = z.infer<ReturnType<typeof createSchema>>
+
+/** An item of a list, which may be optional. */
+type Item<List extends readonly unknown[] | undefined> = NonNullable<List>[number]
+
+export type RouteRecord = Item<Records['routes']>
+export type RouteKey = Pick<RouteRecord, 'route' | 'isPass'>
+export type Mode = NonNullable<RouteRecord['mode']>
+export type Answers = NonNullable<RouteRecord['answers']>
+export type Streak = NonNullable<RouteRecord['failures']>
+
+export type RecentWrites = NonNullable<RouteRecord['recent']>
+export type RecentWrite = Item<RecentWrites['counted']>
+export type StaleWrite = Item<RecentWrites['stale']>
+export type TokenlessWrite = Item<RecentWrites['tokenless']>
+
+export type SlowWrite = Item<RouteRecord['slowest']>
+export type TimedOutWrite = NonNullable<RouteRecord['timeout']>
+export type UnfinishedWrite = Item<RouteRecord['unfinished']>
+
+export type RefusalGroup = Item<RouteRecord['rows']>
+export type Example = RefusalGroup['example']
+export type DroppedRefusals = Item<RouteRecord['dropped']>
+export type RefusedRecord = NonNullable<Records['refused']>
+export type RefusedPeriod = Item<RefusedRecord['periods']>
+
+export type NameRecord = NonNullable<Records['names']>
+export type NameUse = Item<NameRecord['uses']>
+export type Change = Item<NameRecord['changes']>
+export type Conflict = Item<NameRecord['conflicts']>
+export type NameWrites = Item<Records['recentNames']>
+
+export type LeaseRecord = Records['leases']
+export type LostMarks = NonNullable<Records['lostMarks']>
+export type FloorRefusal = Item<Records['belowFloor']>
+export type FailedHandshake = Item<Records['handshakes']>
+export type InvalidRecord = NonNullable<Records['invalid']>
+export type InvalidGroup = Item<InvalidRecord['groups']>
 export type InvalidRequest = Omit<InvalidGroup, 'count' | 'until'>
 
 /**
