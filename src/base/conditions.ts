@@ -30,8 +30,6 @@ interface Rule extends Definition {
   readonly expires?: true
 }
 
-const UNTIL_A_WRITE = 'This ends when a write works, or after 26 hours.'
-
 const CHECKED_AT_START = 'Correct it, and restart the proxy. Otherwise this ends after 26 hours.'
 
 /**
@@ -90,25 +88,11 @@ const CONDITIONS = {
     summary: 'The TLS files cannot be used.',
     remedy: 'Correct the TLS files. Until then, the proxy cannot start again.',
   },
-  clientCertificateExpired: {
+  clientCertificatesRefused: {
     severity: 'warning',
-    summary: 'Clients are refused, because their certificates have expired.',
-    remedy: `Renew the clients' certificates. ${UNTIL_A_WRITE}`,
-  },
-  clientCertificateMissing: {
-    severity: 'warning',
-    summary: 'Clients are refused, because they send no certificate.',
-    remedy: `If they are workers, give each a certificate that tls.clientCa has signed. ${UNTIL_A_WRITE}`,
-  },
-  clientCertificateUntrusted: {
-    severity: 'warning',
-    summary: 'Clients are refused, because their CA is unknown.',
-    remedy: `If they are workers, give each a certificate that tls.clientCa has signed, with its chain. ${UNTIL_A_WRITE}`,
-  },
-  clientCertificateRefused: {
-    severity: 'warning',
-    summary: 'Clients are refused for their certificates.',
-    remedy: `Check the clients' certificates for this error. ${UNTIL_A_WRITE}`,
+    summary: "Connections fail on their clients' certificates.",
+    remedy:
+      'Give each worker a valid certificate that tls.clientCa has signed. This ends when a write works, or after 26 hours.',
   },
   keysUnreadable: {
     severity: 'action',

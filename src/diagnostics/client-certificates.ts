@@ -4,28 +4,8 @@
  */
 import { ALREADY_LOGGED, type Conditions } from '../base/conditions.ts'
 import { NIGHTLY_MS } from '../base/duration.ts'
-import { groupBy, maxBy } from '../base/lists.ts'
+import { groupBy } from '../base/lists.ts'
 import { FAILED_HANDSHAKES, NO_CERTIFICATE, type Records } from './records/types.ts'
-
-const CAUSES = {
-  clientCertificateExpired: 'had one that has expired, or whose CA has expired',
-  clientCertificateMissing: 'had none',
-  clientCertificateUntrusted: 'had one from a CA that is not in tls.clientCa',
-  clientCertificateRefused: 'had one that was refused',
-} as const
-
-type Cause = keyof typeof CAUSES
-
-/** By OpenSSL's code. */
-const KNOWN: ReadonlyMap<string, Cause> = new Map([
-  ['CERT_HAS_EXPIRED', 'clientCertificateExpired'],
-  [NO_CERTIFICATE, 'clientCertificateMissing'],
-  ['DEPTH_ZERO_SELF_SIGNED_CERT', 'clientCertificateUntrusted'],
-  ['SELF_SIGNED_CERT_IN_CHAIN', 'clientCertificateUntrusted'],
-  ['UNABLE_TO_GET_ISSUER_CERT', 'clientCertificateUntrusted'],
-  ['UNABLE_TO_GET_ISSUER_CERT_LOCALLY', 'clientCertificateUntrusted'],
-  ['UNABLE_TO_VERIFY_LEAF_SIGNATURE', 'clientCertificateUntrusted'],
-])
 
 /** The condition begins with the first of the failed handshakes, so a later success at any replica ends it. */
 export function checkClientCertificates(
@@ -33,20 +13,23 @@ export function checkClientCertificates(
   conditions: Conditions,
   now: number,
 ): void {
-  for (const code of Object.keys(CAUSES) as Cause[]) conditions.clear(code)
+  conditions.clear('clientCertificatesRefused')
   const failed = handshakes.filter(({ at }) => routes.every((one) => one.lastSuccessAt <= at))
-  const [first, last] = [failed[0], failed.at(-1)]
-  if (first === undefined || last === undefined) return
-  if (failed.length < FAILED_HANDSHAKES || now - last.at >= NIGHTLY_MS) return
-  // Scanners send no certificate, so any other cause says more about the workers.
-  const alike = maxBy(
-    groupBy(failed, ({ code }) => code),
-    (same) => (same[0].code === NO_CERTIFICATE ? 0 : same.length),
+  const times = failed.map(({ at }) => at)
+  if (failed.length < FAILED_HANDSHAKES || now - Math.max(...times) >= NIGHTLY_MS) return
+  const causes = groupBy(failed, ({ code }) => code).map(
+    (same) => `${same.length} ${describeCause(same[0].code)}`,
   )
-  if (alike === undefined) return
-  const [{ code }] = alike
-  const cause = KNOWN.get(code) ?? 'clientCertificateRefused'
-  const message = `Of the last ${failed.length} connections that failed on their certificates, ${alike.length} ${CAUSES[cause]} (${code}). No write has worked since.`
-  const details = { since: first.at, write: ALREADY_LOGGED }
-  conditions.raise(cause, { event: 'handshake_failed' }, message, details)
+  const message = `Of the last ${failed.length} such connections, ${causes.join(', and ')}. No write has worked since.`
+  const details = { since: Math.min(...times), write: ALREADY_LOGGED }
+  conditions.raise('clientCertificatesRefused', { event: 'handshake_failed' }, message, details)
+}
+
+/** OpenSSL's codes for a chain that does not lead to a trusted CA. */
+const UNKNOWN_CA = /SELF_SIGNED_CERT|^UNABLE_TO_(?:GET_ISSUER_CERT|VERIFY_LEAF_SIGNATURE)/
+
+function describeCause(code: string): string {
+  if (code === NO_CERTIFICATE) return 'had no certificate'
+  if (code === 'CERT_HAS_EXPIRED') return 'had an expired certificate or CA'
+  return `had a certificate ${UNKNOWN_CA.test(code) ? 'from an unknown CA' : 'that was refused'} (${code})`
 }

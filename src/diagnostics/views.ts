@@ -147,7 +147,7 @@ export interface RefusedRequests {
   /** Invalid requests count too. */
   readonly writes: number
   readonly leases: number
-  /** The first few names that were not allowed. */
+  /** A few of the names that were refused, and that no route allows. */
   readonly names: readonly string[]
 }
 

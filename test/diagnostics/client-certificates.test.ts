@@ -53,10 +53,10 @@ async function stageTls(t: TestContext) {
 test('ten connections that fail on their certificates are a warning with the cause, until a write works', async (t) => {
   const { send, fail, problems, clients } = await stageTls(t)
   for (const [client, expected] of [
-    [clients.expired, /^warning: .* 10 had one that has expired.*Renew/],
-    [clients.foreign, /^warning: .* 10 had one from a CA that is not in tls\.clientCa/],
-    [undefined, /^warning: .* 10 had none/],
-    [clients.misused, /^warning: .* 10 had one that was refused \(INVALID_PURPOSE\)/],
+    [clients.expired, /^warning: .* 10 had an expired certificate.*a valid certificate/],
+    [clients.foreign, /^warning: .* 10 had a certificate from an unknown CA/],
+    [undefined, /^warning: .* 10 had no certificate/],
+    [clients.misused, /^warning: .* 10 had a certificate that was refused \(INVALID_PURPOSE\)/],
   ] as const) {
     await fail(9, () => send(client))
     assert.deepEqual(await problems(), [])
@@ -73,7 +73,10 @@ test('the warning outlasts a restart and a scanner, and ends after 26 hours', as
   await fail(7, () => send())
   await it.restart()
   it.pass(25 * HOUR)
-  assert.match((await problems()).join('\n'), /3 had one that has expired/)
+  assert.match(
+    (await problems()).join('\n'),
+    /3 had an expired certificate or CA, and 7 had no certificate/,
+  )
   it.pass(HOUR)
   assert.deepEqual(await problems(), [])
 })

@@ -41,7 +41,8 @@ import { COMPARED_WRITES } from '../../src/diagnostics/marks/renamed-scopes.ts'
 import { MAX_STEPS } from '../../src/stores/etcd/steps.ts'
 import { openStore } from '../../src/stores/open.ts'
 import { MAX_FLOOR_REFUSALS } from '../../src/diagnostics/records/below-floor.ts'
-import { MAX_USER_AGENT } from '../../src/diagnostics/records/examples.ts'
+import { MAX_REFUSED_NAME, MAX_USER_AGENT } from '../../src/diagnostics/records/examples.ts'
+import { MAX_REFUSED_NAMES } from '../../src/diagnostics/records/refused.ts'
 import { MAX_INVALID_GROUPS, MAX_OF_SENDER } from '../../src/diagnostics/records/invalid.ts'
 import * as names from '../../src/diagnostics/records/names.ts'
 import { MAX_UNLISTED } from '../../src/diagnostics/records/passed.ts'
@@ -149,6 +150,7 @@ test('every number in the table of limits is that of the code', async (t) => {
     '`User-Agent` in `status`': [MAX_USER_AGENT],
     'Scopes that the floor of a prune has refused, in `status`': [MAX_FLOOR_REFUSALS],
     'Declared names in `status`': [names.MAX_NAMES],
+    'Refused names in `GET /overview`': [MAX_REFUSED_NAMES, MAX_REFUSED_NAME],
     'URLs in the sample that finds conflicts between names': [names.MAX_URLS, names.STORED_URLS],
     'Conflicts between names in `status`': [names.MAX_CONFLICTS],
     'Groups of invalid requests in `status`': [

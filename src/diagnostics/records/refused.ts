@@ -4,6 +4,7 @@
  */
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { boundedName } from './examples.ts'
+import { LastSeen } from './last-seen.ts'
 import { STALE, type Records, type RefusedPeriod, type RefusedRecord } from './types.ts'
 
 /** A refusal may be counted for this much longer than 26 hours. */
@@ -15,20 +16,20 @@ export type RefusedKind = 'writes' | 'leases'
 
 export class RefusedCounts {
   readonly #periods = new Map<number, RefusedPeriod>()
-  /** When each was last refused. No name is displaced by a later one. */
-  readonly #names = new Map<string, number>()
+  readonly #names = new LastSeen<string>(MAX_REFUSED_NAMES)
 
   /** `name` was not allowed. */
   add(kind: RefusedKind, name: string | undefined, at: number): void {
     this.#periodOf(at)[kind]++
-    if (name !== undefined) this.#addName(boundedName(name), at)
+    if (name !== undefined) this.#names.add(boundedName(name), at)
   }
 
   /** Also drops what is older than 26 hours, and the names that are older than `keepMs`. */
   read(now: number, keepMs: number): RefusedRecord {
-    this.#expire(now, keepMs)
+    this.#expire(now)
     const periods = [...this.#periods.values()].map((period) => ({ ...period }))
-    return { periods: periods.sort((a, b) => a.until - b.until), names: [...this.#names] }
+    const names = this.#names.read(now - Math.min(keepMs, NIGHTLY_MS))
+    return { periods: periods.sort((a, b) => a.until - b.until), names }
   }
 
   /** Adds the record of an earlier run. */
@@ -38,31 +39,23 @@ export class RefusedCounts {
       period.writes += writes
       period.leases += leases
     }
-    for (const [name, at] of names) this.#addName(name, at)
+    for (const [name, at] of names) this.#names.add(name, at)
   }
 
   #periodOf(at: number): RefusedPeriod {
     const key = Math.floor(at / PERIOD_MS)
     let period = this.#periods.get(key)
     if (period === undefined) {
-      this.#expire(at, NIGHTLY_MS)
+      this.#expire(at)
       this.#periods.set(key, (period = { until: at, writes: 0, leases: 0 }))
     }
     period.until = Math.max(period.until, at)
     return period
   }
 
-  #addName(name: string, at: number): void {
-    const known = this.#names.get(name)
-    if (known !== undefined || this.#names.size < MAX_REFUSED_NAMES)
-      this.#names.set(name, Math.max(known ?? 0, at))
-  }
-
-  #expire(now: number, keepMs: number): void {
+  #expire(now: number): void {
     for (const [key, { until }] of this.#periods)
       if (now - until >= NIGHTLY_MS) this.#periods.delete(key)
-    for (const [name, at] of this.#names)
-      if (now - at >= Math.min(keepMs, NIGHTLY_MS)) this.#names.delete(name)
   }
 }
 

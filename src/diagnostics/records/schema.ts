@@ -248,7 +248,7 @@ export function createSchema() {
   /** What was refused for anything but a stale token or a held lease, in the last 26 hours. */
   const refusedRecord = z.object({
     periods: z.array(refusedPeriod),
-    /** The first few names that were not allowed, each with its last refusal. */
+    /** The last few names that were not allowed, each with its last refusal. */
     names: z.array(z.tuple([text, time])),
   })
 

@@ -19,8 +19,6 @@ export type StaleWrite = Item<RecentWrites['stale']>
 export type TokenlessWrite = Item<RecentWrites['tokenless']>
 
 export type SlowWrite = Item<RouteRecord['slowest']>
-export type TimedOutWrite = NonNullable<RouteRecord['timeout']>
-export type UnfinishedWrite = Item<RouteRecord['unfinished']>
 
 export type RefusalGroup = Item<RouteRecord['rows']>
 export type Example = RefusalGroup['example']

@@ -57,13 +57,16 @@ test('the refusals in the records of an earlier release count, as far as they ar
 test('a name is shown for 26 hours, no longer than the history, and until a route allows it', () => {
   const it = misname(new Recorded(DECLARED), 'backup')
   assert.deepEqual(namesOf(play(restart(it, DECLARED), '25h')), ['backup'])
-  assert.deepEqual(namesOf(play(restart(it, DECLARED), '26h')), [])
-  assert.deepEqual(namesOf(play(restart(it, { ...DECLARED, history: { keep: '1d' } }), '24h')), [])
+  assert.deepEqual(namesOf(play(restart(it, DECLARED), '26h, 1s')), [])
+  assert.deepEqual(
+    namesOf(play(restart(it, { ...DECLARED, history: { keep: '1d' } }), '24h, 1s')),
+    [],
+  )
   it.reload({ routes: [{ ...ALL, declare: ['report', 'backup'] }] })
   assert.deepEqual(namesOf(it), [])
 })
 
-test('only the first few names are kept, and only their start', () => {
+test('only a few names are kept, and only their start', () => {
   const it = new Recorded(DECLARED)
   for (let i = 0; i < 9; i++) misname(it, `${i}`.repeat(1_000))
   const names = namesOf(it)

@@ -4,6 +4,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { sumBy } from '../../../src/base/lists.ts'
 import { RequestHeaders } from '../../../src/http/headers.ts'
+import { MAX_REFUSED_NAMES } from '../../../src/diagnostics/records/refused.ts'
 import { formatRecords } from '../../../src/diagnostics/records/stored.ts'
 import { countAll, Recorded } from './recorded.ts'
 
@@ -102,7 +103,8 @@ test('a million names that work, fail or are not allowed leave a fixed number of
       })
     }
     const { recentNames, refused, routes } = it.recorder.read()
-    return [recentNames?.length, refused?.names.length, routes[0]?.rows.length]
+    assert.ok(refused !== undefined && refused.names.length < 2 * MAX_REFUSED_NAMES)
+    return [recentNames?.length, routes[0]?.rows.length]
   }
   assert.deepEqual(entriesAfter(0, WARM_UP), entriesAfter(WARM_UP, WRITES))
   const records = it.recorder.read()
