@@ -100,7 +100,7 @@ export default tseslint.config(
   {
     // The page runs in browsers.
     files: ['src/diagnostics/ui/**/*.{ts,tsx}'],
-    languageOptions: { parserOptions: { project: './src/admin/ui/tsconfig.json' } },
+    languageOptions: { parserOptions: { project: './src/diagnostics/ui/tsconfig.json' } },
   },
   {
     // node:test's describe/test return promises that the runner itself awaits.

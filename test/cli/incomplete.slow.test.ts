@@ -32,7 +32,8 @@ test('every command names a replica that does not respond', async (t) => {
   for (const line of ['history', 'scopes', 'scopes --waiting', 'show /jobs/17']) {
     for (const flag of ['', ' --json']) {
       const { notes, output } = await runCommand(proxy, line + flag)
-      assert.ok(notes.includes(`replica ${dead.running.addresses.data} `), line + flag)
+      const told = line + flag === 'show /jobs/17' ? output : notes
+      assert.ok(told.includes(`replica ${dead.running.addresses.data} `), line + flag)
       assert.doesNotMatch(notes + output, /Nobody waits|Nothing\./, line + flag)
     }
   }

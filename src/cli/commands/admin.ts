@@ -306,7 +306,6 @@ async function show(it: Run, scope: string, { json }: Flags): Promise<void> {
   const now = Date.now()
   const diagnosis = diagnosisOf(view, scopeSettingsOf(overview), now, overview)
   const status = describeScopeStatus(view, diagnosis.advice, overview)
-  warn(host, overview)
   await host.print(showDiagnosis(view, diagnosis, status, it.again, host.screen, now))
 }
 
@@ -315,17 +314,6 @@ async function noteFindings({ host, proxy }: Run): Promise<void> {
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
   const { statements } = describeScopeStatus({ history: [] }, [], overview)
   for (const { title, text } of statements) host.note(sanitize(`${title} ${text}`))
-}
-
-/** Reports store and replica errors, which make the output incomplete. */
-function warn(host: Host, { trouble, replicas }: Overview): void {
-  if (trouble !== undefined) host.note(`${capitalized(sanitize(trouble))}.`)
-  for (const { address, trouble } of replicas) {
-    if (trouble !== undefined)
-      host.note(
-        `The replica ${sanitize(address)} ${sanitize(trouble)}. Its writes in flight are not shown.`,
-      )
-  }
 }
 
 const pathOf = (scope: string) => `/scopes/${encodeURIComponent(scope)}`

@@ -148,10 +148,7 @@ function onOpenWrites(
       what: 'Or restart the API, if it hangs.',
       why: `That ends the old write, and ${who} writes once it has settled.`,
     },
-    {
-      what: 'Do not restart this proxy.',
-      why: 'That interrupts all other writes, and the API could still be working on the old one.',
-    },
+    NO_RESTART,
   ]
 }
 

@@ -18,7 +18,7 @@ const KEY: readonly (readonly [Kind, string, ComponentChild])[] = [
   ['over', 'no longer owner', <rect width="24" height="14" fill="url(#hatch)" />],
   ['refused', 'late write, refused', <Refused x={14} y={7} />],
   ['unknown', 'outcome unknown', <Unknown x={14} y={7} />],
-  ['open', 'write without a response', <rect class="open" width="24" height="14" rx="2" />],
+  ['open', 'write in flight', <rect class="open" width="24" height="14" rx="2" />],
   ['waits', 'waits', <rect class="waits" x="1" y="1" width="22" height="12" rx="2" />],
   [
     'hope',

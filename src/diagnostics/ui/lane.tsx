@@ -161,7 +161,7 @@ function describeLane({ tookOver, spans, dots, unblockedBy }: Lane, now: number)
     ['no longer owner since', since('over')],
     ['late writes refused from', first('refused')],
     ['a write with unknown outcome at', first('unknown')],
-    ['a write without a response since', since('open')],
+    ['a write in flight since', since('open')],
     ['waits since', since('waits')],
     ['continues no later than', unblockedBy],
   ]

@@ -52,7 +52,7 @@ describe('a write that gets no response', () => {
     assert.deepEqual(advice(BLOCKED), [
       'Wait 3 min 40 s, until 03:16 UTC. The proxy then gives up on the old write, and lets worker-c write 5 s later. The API may still apply the old write after that.',
       'Or restart the API, if it hangs. That ends the old write, and worker-c writes once it has settled.',
-      'Do not restart this proxy. That interrupts all other writes, and the API could still be working on the old one.',
+      'Do not restart this proxy. That does not shorten the wait, and interrupts all other writes.',
     ])
   })
 
