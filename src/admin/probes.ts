@@ -2,7 +2,7 @@ import { logFailure } from '../telemetry/failure.ts'
 import type { Log } from '../base/log.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
-import { NoResponseYet } from '../core/fence/replica/health.ts'
+import { NO_RESPONSE } from '../core/fence/replica/health.ts'
 import { LockedError, LostMarksError, type EmbeddedStore, type Store } from '../core/store/store.ts'
 import { LASTING_MS, type Trouble, type TroubleCode } from '../diagnostics/trouble.ts'
 import type { Marks } from './queries/marks.ts'
@@ -102,7 +102,7 @@ export function storeTroubleOf(replica: Replica, ofRead?: Trouble): Trouble | un
 
 function codeOf(error: Error, hasBegun: boolean): TroubleCode {
   if (error instanceof LostMarksError) return 'marks_lost'
-  if (error instanceof NoResponseYet) return hasBegun ? 'silent' : 'start'
+  if (error === NO_RESPONSE) return hasBegun ? 'silent' : 'start'
   return error instanceof LockedError ? 'handover' : 'error'
 }
 

@@ -37,7 +37,7 @@ export const KINDS: { readonly [Name in Finding['kind']]: Kind<Finding & { kind:
   api_unreachable:        { judgedBy: 'replica', inShow: 'all',       describe: api.describeUnreachable },
   writes_failing:         { judgedBy: 'replica', inShow: 'all',       describe: writes.describeFailing, repeats: writes.repeatsUnreachable },
   below_floor:            { judgedBy: 'replica', inShow: 'all',       describe: marks.describeBelowFloor },
-  writes_refused:         { judgedBy: 'replica', inShow: 'statement', describe: writes.describeRefused, repeats: writes.repeatsCause },
+  writes_refused:         { judgedBy: 'replica', inShow: 'statement', describe: writes.describeRefused, repeats: writes.repeatsStore },
   leases_refused:         { judgedBy: 'replica', inShow: 'all',       describe: clients.describeLeaseRefusals },
   response_timeout:       { judgedBy: 'replica', inShow: 'all',       describe: api.describeTimeLimit },
   settle_too_short:       { judgedBy: 'replica', inShow: 'all',       describe: api.describeTimeLimit },

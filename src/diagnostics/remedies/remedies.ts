@@ -158,12 +158,11 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
   // The generation comes first, because it is safe whoever has set the mark.
   mark_too_high: ({ scope, launch }) => [
     {
-      what: 'If your lock service has begun to count again, or if in doubt, make the workers send a higher generation: 1.N instead of N, for the locks that they take from now on.',
-      why: 'If token.max is set, raise it first. After 1.N comes 2.N.',
+      what: 'If your lock service has begun to count again, or if in doubt, make the workers send a higher generation: 1.N instead of N, or 2.N instead of 1.N, for the locks that they take from now on. If token.max is set, raise it first.',
     },
     {
       what: 'Only if your lock service never issued this mark, reset it instead. If it did, even before a restart, a reset lets stale owners write again.',
-      why: 'First correct the sender of the wrong token, set token.max, and stop all proxies. Replace TOKEN with a fresh token from the lock service.',
+      why: `First correct the sender of the wrong token, set token.max, and stop all proxies. Then run this ${IN_PLACE}, with a fresh TOKEN from the lock service.`,
       command: command(storeCommand(launch, 'reset', '--yes'), scope, 'TOKEN'),
     },
   ],
@@ -173,8 +172,8 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
       command: 'fencing-proxy history --event stale_write',
     },
     {
-      what: 'If new tokens are stale too, make all workers send a higher generation, such as 1.N instead of N.',
-      why: 'Nothing lowers the floor, not even reset. If token.max is set, raise it first.',
+      what: 'If new tokens are stale too, make all workers send a higher generation, such as 1.N instead of N. If token.max is set, raise it first.',
+      why: 'Nothing lowers the floor, not even reset.',
     },
   ],
   marks_lost: (facts) =>
@@ -212,7 +211,7 @@ const OF_PROXY: Readonly<Record<string, Remedy>> = {
   storeFileChanged: ({ launch }) =>
     inSequence([
       {
-        what: 'Do not restart the proxy yet. Pause the workers, and save the marks.',
+        what: `Do not restart the proxy yet. Pause the workers, and save the marks. Run both commands ${IN_PLACE}.`,
         command: `fencing-proxy backup ${RESCUED}`,
       },
       {
@@ -236,6 +235,9 @@ const REMEDIES: ReadonlyMap<string, Remedy> = new Map(
 export function hasRemedy(cause: string): boolean {
   return REMEDIES.has(cause)
 }
+
+/** A relative path or a variable may name the store. */
+const IN_PLACE = "in the proxy's directory and environment"
 
 const RESCUED = 'rescued-marks.db'
 
@@ -297,7 +299,7 @@ function resume(unlessHarmless: string, { launch, leases }: Facts): Advice[] {
       why: 'Restoring a backup is not enough, because it lacks the newest marks.',
     },
     {
-      what: "Then stop all proxies, run this in the proxy's directory and environment, and start them again.",
+      what: `Then stop all proxies, run this ${IN_PLACE}, and start them again.`,
       why: 'Afterwards, every token of a lower generation is refused in every scope, and all leases have ended.',
       command: `fencing-proxy ${storeCommand(launch, 'store resume')} --generation GENERATION`,
     },

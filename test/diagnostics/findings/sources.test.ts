@@ -63,6 +63,7 @@ test('an error of the store needs action at once, a delay after ten seconds, and
     [`${REFUSES} the store has not responded for 9 s`, 10],
     [`${REFUSES} the store has not responded for 10 s`, 0],
     [`${REFUSES} the store has not responded for 9 s, and the disk is full`, 0],
+    ['writes are refused until the store responds: the store has not responded yet', 0],
     [STARTS, 10],
     [TAKES_OVER, 30],
     ['the proxy is stopping, and refuses new requests', Infinity],

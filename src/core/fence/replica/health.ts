@@ -4,15 +4,15 @@ import { StoreError } from '../../store/store.ts'
 /** A commit that takes longer is reported as a failure of the store. */
 const SLOW_MS = 2_000
 
-/** No commit has succeeded or failed since the start. */
-export class NoResponseYet extends StoreError {}
+/** No commit has failed since the start, or since the last one that succeeded. */
+export const NO_RESPONSE = new StoreError('the store has not responded yet')
 
 /** How the latest commits have fared. */
 export class Health {
   readonly #clock: Clock
   /** The messages of the failures since the last response. */
   readonly #failures = new Set<string>()
-  #lastError: StoreError = new NoResponseYet('the store has not responded yet')
+  #lastError = NO_RESPONSE
   #hasBegun = false
   /** When the latest commit was sent. Undefined while the commit loop is idle. */
   #sentAt: number | undefined
@@ -65,6 +65,7 @@ export class Health {
   succeeded(): void {
     if (this.hasFailed) this.#failures.clear()
     this.#hasBegun = true
+    this.#lastError = NO_RESPONSE
   }
 
   failed(error: StoreError): void {

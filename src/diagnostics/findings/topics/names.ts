@@ -23,7 +23,7 @@ import type {
   WritesRefused,
 } from '../finding.ts'
 import type { Described } from '../wording.ts'
-import { findTrouble, HANDFUL, judgeRoutes, toFinding } from './writes.ts'
+import { findTrouble, HANDFUL, judgeRoutes, toFinding, underName } from './writes.ts'
 
 /** The most recently used come first, and the count of all others last. Undefined if no route declares scopes. */
 export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | undefined {
@@ -58,7 +58,7 @@ export function judgeFailingNames(evidence: Recorded): Finding[] {
   const failingRoutes = new Set([...judgeRoutes(evidence)].flatMap(routesOf))
   return failing
     .filter(({ finding }) => routesOf(finding).some((route) => !failingRoutes.has(route)))
-    .map(({ name, finding }) => underName(finding, name, evidence))
+    .map(({ name, finding }) => narrowToName(finding, name, evidence))
 }
 
 /** For each name that a route declares: its recent writes at all replicas, in the order of time. */
@@ -95,8 +95,8 @@ function routesOf(finding: Failing): readonly string[] {
   return finding.kind === 'writes_refused' ? [finding.route] : finding.routes
 }
 
-function underName(finding: Failing, name: string, evidence: Recorded): Failing {
-  const narrow = (route: string) => `${route} under the name ${name}`
+function narrowToName(finding: Failing, name: string, evidence: Recorded): Failing {
+  const narrow = (route: string) => route + underName(name)
   if (finding.kind !== 'writes_refused')
     return { ...finding, name, routes: finding.routes.map(narrow) }
   const named = { ...finding, name, route: narrow(finding.route) }

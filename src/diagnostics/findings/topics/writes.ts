@@ -274,25 +274,34 @@ export function describeRefused(
   overview: Overview,
   now: number,
 ): Described {
-  const { route, reason, count, writes = count } = finding
+  const { reason, count, writes = count, name } = finding
+  const route = name === undefined ? finding.route : finding.route.replace(underName(name), '')
+  const isExplained = reason === 'stale' && overview.findings.some(blamesMark)
   const which = route === NO_ROUTE ? 'with a token but without a route' : `to ${nameRoute(route)}`
   const refused = count < writes ? 'are often refused' : 'are refused'
   return {
     title: `${nameWrites(finding)} ${TRANSIENT.has(reason) ? 'were told to try again' : refused}.`,
     text: describeCounts(finding, which, now),
     detail: RECOVERY,
-    advice: remedyFor(reason, { who: nameWriters(finding), route, overview }),
+    advice: isExplained ? [] : remedyFor(reason, { who: nameWriters(finding), route, overview }),
   }
 }
 
-/** These findings name the cause of the refusals, and have its remedy. */
-export function repeatsCause({ reason }: WritesRefused, { kind, severity }: Finding): boolean {
-  if (severity !== 'action') return false
-  if (reason === 'unavailable') return kind === 'store_failing'
-  return reason === 'stale' && (kind === 'below_floor' || kind === 'mark_too_high')
+export function repeatsStore({ reason }: WritesRefused, { kind, severity }: Finding): boolean {
+  return reason === 'unavailable' && kind === 'store_failing' && severity === 'action'
+}
+
+/** These findings have the remedy for stale writes, and the senders are not to blame. */
+function blamesMark({ kind, severity }: Finding): boolean {
+  return severity === 'action' && (kind === 'below_floor' || kind === 'mark_too_high')
 }
 
 const RECOVERY = 'This finding ends at the latest when five writes in a row work.'
+
+/** Follows the route in a finding about one name, so that a `status` of 0.4.0 does not blame the whole route. */
+export function underName(name: string): string {
+  return ` under the name ${name}`
+}
 
 function nameWrites({ name }: ApiFailing | WritesRefused): string {
   return name === undefined ? 'Writes' : `The writes of ${readable(name)}`

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { Health } from '../../../../src/core/fence/replica/health.ts'
 import { Replica } from '../../../../src/core/fence/replica/replica.ts'
 import {
+  LostMarksError,
   StoreError,
   type Commit,
   type Committed,
@@ -41,4 +43,12 @@ test('a replica that finds marks missing does not go on before the others can kn
   }
   assert.ok(store.failures < 0)
   assert.match(replica.status.lastError.message, /store resume/)
+})
+
+test('an error is not given as the cause of a later lapse, once a commit has succeeded', () => {
+  const health = new Health(new ManualClock())
+  health.refused(new LostMarksError('the store has lost marks'))
+  assert.ok(health.lastError instanceof LostMarksError)
+  health.succeeded()
+  assert.match(health.lastError.message, /has not responded/)
 })
