@@ -1411,6 +1411,16 @@ components:
         - const: action
         - const: warning
         - const: note
+    TroubleCode:
+      description: '- `stop`: the proxy is stopping. - `start`: it has started, and the store has not responded yet. - `handover`: it has started while its predecessor still has the SQLite store. - `slow`: a commit or a query is slow. - `silent`: a commit has had no response for ten seconds. - `marks_lost`: a shared store has lost marks, and refuses commits. - `error`: anything else. The text has the error as it came.'
+      anyOf:
+        - const: stop
+        - const: start
+        - const: handover
+        - const: slow
+        - const: silent
+        - const: marks_lost
+        - const: error
     StoreFailing:
       description: The proxy refuses some requests, because its store fails or it is stopping. A start, a stop and a short delay are warnings.
       type: object
@@ -1428,6 +1438,9 @@ components:
           description: Absent for the responding replica.
         trouble:
           type: string
+        code:
+          $ref: '#/components/schemas/TroubleCode'
+          description: Absent up to 0.4.0. Later versions may add codes.
     MarksLost:
       description: The history knows higher tokens than the store. It is only a warning if an unknown reset may explain that.
       type: object
@@ -1500,6 +1513,9 @@ components:
         event:
           type: string
           description: That of the log line.
+        code:
+          type: string
+          description: Tells apart the conditions of one event. Absent up to 0.4.0.
         summary:
           type: string
           description: These three are for people, and their words may change.
@@ -1507,6 +1523,9 @@ components:
           type: string
         remedy:
           type: string
+        command:
+          type: string
+          description: The command of the remedy, if the cause decides it.
         since:
           type: string
     SourceUnreadable:
@@ -1527,6 +1546,9 @@ components:
           type: string
         trouble:
           type: string
+        code:
+          $ref: '#/components/schemas/TroubleCode'
+          description: As in `store_failing`. Absent for a replica.
     ModesDiffer:
       description: These replicas do not fence the same writes under the same scopes as the responding one. It is a warning during a rollout.
       type: object
@@ -1593,6 +1615,9 @@ components:
         isLocal:
           type: boolean
           description: There are several replicas, and all these writes came to the responding one.
+        name:
+          type: string
+          description: 'Their route works, and only the writes under this declared name do not. Commands up to 0.4.0 ignore this field, so `route` and `routes` then say the same: `/** under the name backup`.'
         kind:
           anyOf:
             - const: api_unreachable
@@ -1658,6 +1683,9 @@ components:
         isLocal:
           type: boolean
           description: There are several replicas, and all these writes came to the responding one.
+        name:
+          type: string
+          description: 'Their route works, and only the writes under this declared name do not. Commands up to 0.4.0 ignore this field, so `route` and `routes` then say the same: `/** under the name backup`.'
         kind:
           const: writes_refused
         route:
@@ -2217,6 +2245,9 @@ components:
           type: string
         userAgent:
           type: string
+        name:
+          type: string
+          description: The name that they declared, if it is not allowed.
         isRest:
           type: boolean
           description: There was no room to list these writes. The fields above describe only the last of them, and are empty if the writes are old, or the routes have changed.
@@ -2306,6 +2337,24 @@ components:
         until:
           type: string
           description: The last of them.
+    RefusedRequests:
+      description: The requests of the last 26 hours that were refused for anything but a stale token or a held lease.
+      type: object
+      required:
+        - writes
+        - leases
+        - names
+      properties:
+        writes:
+          type: number
+          description: Invalid requests count too.
+        leases:
+          type: number
+        names:
+          type: array
+          items:
+            type: string
+          description: A few of the names that were refused, and that no route allows.
     RoutesGiven:
       description: Routes from a flag or its environment variable. They replace those of the file.
       type: object
@@ -2438,6 +2487,9 @@ components:
           items:
             $ref: '#/components/schemas/NameView'
           description: The declared names in use, the most recently used first. Absent if no route has `declare`.
+        refused:
+          $ref: '#/components/schemas/RefusedRequests'
+          description: Absent up to 0.4.0.
         launch:
           $ref: '#/components/schemas/Launch'
     Problem:

@@ -10,12 +10,6 @@ export interface ScopeStatus {
   readonly advice: readonly Advice[]
 }
 
-const SEE_STATUS: Advice = {
-  what: 'See which writes of this route need attention.',
-  why: 'They may be in other scopes, too.',
-  command: 'fencing-proxy status',
-}
-
 /** `history` is empty for a scope without a mark. */
 export function describeScopeStatus(
   { history }: Pick<ScopeView, 'history'>,
@@ -43,10 +37,7 @@ export function describeScopeStatus(
     return finding.severity !== 'note'
   })
   const others = findings.filter((finding) => kindOf(finding).inShow === 'all')
-  const advice = [
-    ...(others.length < findings.length ? [SEE_STATUS] : []),
-    ...adviceOn(others, overview),
-  ]
+  const advice = adviceOn(others, overview)
   return {
     statements: describeAll(findings, overview),
     advice: [...own.filter(({ isNothing }) => !isNothing || advice.length === 0), ...advice],

@@ -6,6 +6,7 @@ import { groupBy, sumBy } from '../../base/lists.ts'
 import type { Finding, Severity } from '../findings/finding.ts'
 import { kindOf } from '../findings/kinds.ts'
 import type { Described } from '../findings/wording.ts'
+import { STALE } from '../records/types.ts'
 import { firstRemedy, type Advice } from '../remedies/advice.ts'
 import type { Overview } from '../views.ts'
 import { countOf, counted, listFirst, listNames, readable, zonedTime } from '../words.ts'
@@ -150,9 +151,11 @@ function withHeadline(
 /** The proxy cannot tell a forgotten job from a scanner, so it gives the numbers, unless the headline has them. */
 function describeLostWork(headline: Finding | undefined, { refused }: Overview): string[] {
   const { writes = 0, leases = 0, names = [] } = refused ?? {}
-  const isTold = headline?.kind === 'writes_refused' || headline?.kind === 'leases_refused'
+  const isAboutThem =
+    headline?.kind === 'leases_refused' ||
+    (headline?.kind === 'writes_refused' && !STALE.has(headline.reason))
   const sentences: string[] = []
-  if (writes + leases > 0 && !(isTold && headline.count === writes + leases)) {
+  if (writes + leases > 0 && !(isAboutThem && headline.count === writes + leases)) {
     const counts = [
       ...(writes > 0 ? [countOf(writes, 'write')] : []),
       ...(leases > 0 ? [countOf(leases, 'lease request')] : []),

@@ -31,6 +31,7 @@ test('npm run mutate covers every file of the findings and the records, except t
       'src/diagnostics/findings/finding.ts',
       'src/diagnostics/findings/kinds.ts',
       'src/diagnostics/findings/wording.ts',
+      'src/diagnostics/records/schema.ts',
       'src/diagnostics/records/types.ts',
     ],
   )

@@ -30,6 +30,7 @@ const types = new TypeSchemas(
     'src/core/lease/schemas.ts',
     'src/diagnostics/views.ts',
     'src/diagnostics/findings/finding.ts',
+    'src/diagnostics/trouble.ts',
     'src/admin/prune.ts',
     'src/stores/prune.ts',
     'src/diagnostics/history/history.ts',
