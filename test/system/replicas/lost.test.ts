@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
+import { openTerminal, printed } from '../../diagnostics/remedies/terminal.ts'
 import { expectConditions } from '../../diagnostics/status/conditions.ts'
 import { NO_ETCD, startEtcd } from '../../stores/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../stores/postgres/server.ts'
@@ -15,17 +15,15 @@ import { CLI } from '../../support/built.ts'
 
 /** The store goes back to an earlier state: it was restored, or an asynchronous standby took over. */
 
-async function resume(t: TestContext, store: SharedStore, generation: number): Promise<string> {
-  const file = path.join(await temporaryFolder(t), 'config.json')
-  const settings = {
-    upstream: { url: 'http://127.0.0.1:1' },
-    store,
-    routes: [{ path: '/**' }],
-    fence: { settle: '1s' },
-  }
-  await writeFile(file, JSON.stringify(settings))
-  const args = [CLI, 'store', 'resume', '--generation', String(generation), '--config', file]
-  return (await promisify(execFile)(process.execPath, args)).stderr
+/** Types the command that `status` advises, in another directory. */
+async function resume(t: TestContext, { file }: Started): Promise<string> {
+  const { output } = await command(['status', '--data', path.dirname(file)])
+  assert.match(output, /^The store has lost marks\./)
+  assert.doesNotMatch(output, /Check the store/)
+  assert.equal(output.match(/store resume/g)?.length, 1, output)
+  const line = printed(output, 'store resume')
+  assert.equal(line, `fencing-proxy store resume --config ${file} --generation GENERATION`)
+  return (await openTerminal(t)).type(line.replace('GENERATION', '1'))
 }
 
 /** `fall` puts the store back to what it was when `remember` was called. */
@@ -53,13 +51,14 @@ async function loseMarks(
     assert.notEqual((await write(replica.port, 42)).status, 200)
     assert.equal((await write(replica.port, 46)).status, 503)
   }
-  assert.match(await resume(t, store, 1), /replicas resume/)
+  assert.match(await resume(t, a), /replicas resume/)
   for (const { port } of [a, b]) {
     const goesOn = async () => (await write(port, '1.1')).status === 200
     await until(goesOn, 'it goes on', 20_000)
     assert.equal((await write(port, 42)).status, 409)
     assert.equal((await write(port, 46, { path: '/jobs/18/state' })).status, 409)
   }
+  assert.doesNotMatch((await command(['status', '--config', a.file])).output, /lost marks/)
 }
 
 test(
@@ -145,10 +144,8 @@ async function restoreWhileStopped(
   const third = await start()
   await expectConditions(third, 'action marks_lost')
   const { output } = await command(['status', '--config', third.file])
-  const [, printed = ''] = /^ +fencing-proxy (store resume .*)/m.exec(output) ?? []
   await stop(third)
-  const args = printed.replace('GENERATION', '1').split(' ')
-  await promisify(execFile)(process.execPath, [CLI, ...args])
+  await (await openTerminal(t)).type(printed(output, 'store resume').replace('GENERATION', '1'))
   const fourth = await start()
   await expectConditions(fourth)
   assert.equal((await write(fourth.port, 5)).status, 409)
