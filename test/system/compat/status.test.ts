@@ -1,0 +1,130 @@
+/** `status` and `show` of 0.3.0 and 0.4.0 against this build, and the other way round, in states that they lack. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import tls from 'node:tls'
+import type { FileSettings } from '../../../src/config/config.ts'
+import { FAILED_HANDSHAKES } from '../../../src/diagnostics/records/types.ts'
+import type { Overview } from '../../../src/diagnostics/views.ts'
+import { getJson } from '../../admin/ask.ts'
+import { command, stop } from '../../cli/operator.ts'
+import { expectConditions } from '../../diagnostics/status/conditions.ts'
+import { NO_ETCD, startEtcd } from '../../stores/etcd/server.ts'
+import { CLI } from '../../support/built.ts'
+import { selfSigned } from '../../support/certificate.ts'
+import { request, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
+import { startProgram, type Started } from '../../support/program.ts'
+import { releasedCli } from '../../support/releases.ts'
+import { isReady } from '../replicas/fleet.ts'
+
+const RELEASES = { '0.3.0': await releasedCli('85e58d5'), '0.4.0': await releasedCli('3107613') }
+
+const DECLARING = { routes: [{ path: '/**', declare: ['backup', 'report'] }] }
+const OBSERVING = { routes: [{ path: '/**', declare: ['backup'], mode: 'observe' as const }] }
+
+/** Returns a function that starts a proxy. Its API responds with the status that the path names. */
+async function deploy(t: TestContext, settings: Partial<FileSettings>) {
+  const { url } = await startUpstream(t, ({ url, res }) =>
+    res.writeHead(Number(url.slice(1))).end(),
+  )
+  return (cli: string, folder?: string) =>
+    startProgram(t, url, { cli, settings, ...(folder !== undefined && { folder }) })
+}
+
+const WRITES = 15
+
+/** The route works, but `backup` fails, and another name is not allowed. */
+async function failUnderOneName({ port }: Started): Promise<void> {
+  const send = (name: string, status: number) =>
+    write(port, 1, { path: `/${status}`, headers: { 'Fencing-Token-Scope': name } })
+  await send('bakcup', 200)
+  for (let i = 0; i < 9; i++) await send('backup', 500)
+  for (let i = 0; i < 5; i++) await send('report', 200)
+}
+
+async function rejectAll({ port }: Started): Promise<void> {
+  for (let i = 0; i < 12; i++) await request(port, { method: 'PUT', path: '/403' })
+}
+
+/** Returns the output, if the command has understood the proxy. */
+async function read(proxy: Started, line: string, cli: string): Promise<string> {
+  const { code, output } = await command(proxy, line, cli)
+  assert.ok(code === 0 || (code === 1 && line.startsWith('status')), output)
+  assert.doesNotMatch(output, /undefined|NaN|Error|\[object|cannot explain|cannot be read/)
+  return output
+}
+
+async function countWrites(proxy: Started): Promise<number | undefined> {
+  return (await getJson<Overview>(proxy, '/overview')).routes[0]?.writes
+}
+
+test('the releases report a failing name of this build, and do not blame its route', async (t) => {
+  const proxy = await (await deploy(t, DECLARING))(CLI)
+  await failUnderOneName(proxy)
+  for (const cli of Object.values(RELEASES)) {
+    assert.match(await read(proxy, 'status', cli), /under the name backup.*500/)
+    assert.match(await read(proxy, 'show backup', cli), /backup/)
+  }
+})
+
+test('the releases report an API that rejects all observed writes of this build', async (t) => {
+  const proxy = await (await deploy(t, OBSERVING))(CLI)
+  await rejectAll(proxy)
+  for (const cli of Object.values(RELEASES)) assert.match(await read(proxy, 'status', cli), /403/)
+})
+
+test('the releases report a condition that only this build has', async (t) => {
+  const folder = await temporaryFolder(t)
+  const { file, cert: ca } = await selfSigned(folder, 'IP:127.0.0.1')
+  const settings = { tls: { cert: file, key: path.join(folder, 'tls.key'), clientCa: file } }
+  const proxy = await (await deploy(t, settings))(CLI)
+  for (let i = 0; i < FAILED_HANDSHAKES; i++) {
+    const socket = tls.connect({ host: '127.0.0.1', port: proxy.port, ca }).resume()
+    await once(socket, 'close').catch(() => undefined)
+  }
+  await expectConditions(proxy, 'warning handshake_failed')
+  assert.match(await read(proxy, 'status', RELEASES['0.4.0']), /had no certificate[^]*clientCa/)
+  // It has no conditions at all.
+  assert.match((await command(proxy, 'status', RELEASES['0.3.0'])).output, /reports condition/)
+})
+
+for (const [release, cli] of Object.entries(RELEASES)) {
+  test(`this build explains a proxy of ${release}, which opens its records`, async (t) => {
+    const [start, folder] = [await deploy(t, DECLARING), await temporaryFolder(t)]
+    for (const [i, build] of [CLI, cli, CLI].entries()) {
+      const proxy = await start(build, folder)
+      await failUnderOneName(proxy)
+      assert.equal(await countWrites(proxy), (i + 1) * WRITES)
+      for (const line of build === cli ? ['status', 'status --verbose', 'show backup'] : [])
+        assert.match(await read(proxy, line, CLI), line === 'show backup' ? /backup/ : /\/\*\*/)
+      await stop(proxy)
+      assert.deepEqual(proxy.events('history_warning'), [])
+    }
+  })
+
+  test(`this build has a next step for a proxy of ${release} that observes`, async (t) => {
+    const proxy = await (await deploy(t, OBSERVING))(cli)
+    await rejectAll(proxy)
+    for (const line of ['status', 'status --verbose'])
+      assert.match(await read(proxy, line, CLI), /Not enforcing yet[^]*What to do[^]*send a token/)
+  })
+
+  test(`a name that fails beside a replica of ${release}`, { skip: NO_ETCD }, async (t) => {
+    const { endpoints } = await startEtcd(t)
+    const store = { type: 'etcd' as const, endpoints, prefix: '/fence/' }
+    const start = await deploy(t, { ...DECLARING, store, fence: { settle: '1m' } })
+    const both = await Promise.all([start(cli), start(CLI)])
+    const [old, current] = both
+    for (const replica of both) await until(() => isReady(replica))
+    for (const replica of both) await failUnderOneName(replica)
+    for (const replica of both) await until(async () => (await countWrites(replica)) === 2 * WRITES)
+
+    assert.match(await read(current, 'status', CLI), /writes of backup fail/)
+    assert.match(await read(current, 'status', cli), /under the name backup/)
+    for (const program of [cli, CLI]) {
+      assert.doesNotMatch(await read(old, 'status', program), /replicas differ|are missing/)
+      for (const replica of both) await read(replica, 'show backup', program)
+    }
+  })
+}
