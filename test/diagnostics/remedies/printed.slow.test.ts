@@ -332,9 +332,5 @@ test('every command of the advice is staged', async () => {
   const files = filesIn('src/diagnostics', '.ts').filter((file) => !file.includes('/remedies/'))
   const sources = await Promise.all(files.map((file) => readFile(file, 'utf8')))
   const names = sources.join().match(/(?<=\bcommand(?:\(['`]|: ['`]fencing-proxy ))\w+/g) ?? []
-  // `show` refers to `status`, with which these tests begin.
-  assert.deepEqual(
-    new Set(names),
-    new Set(['status', ...STAGED.flatMap(({ others = [] }) => others)]),
-  )
+  assert.deepEqual(new Set(names), new Set(STAGED.flatMap(({ others = [] }) => others)))
 })
