@@ -32,7 +32,7 @@ const EPHEMERAL = ['emptyDir', 'ephemeral', 'hostPath', 'csi']
 
 const LASTING =
   'set store-volume to a volume of the Pod that is a PersistentVolumeClaim, or store-claim to the name of a PersistentVolumeClaim to mount'
-const OR_LOSE = `${LASTING}; or accept with allow-ephemeral-store: "true" that the marks are lost with the Pod`
+const OR_LOSE = `${LASTING}; or accept with allow-ephemeral-store: "true" that the marks are lost with the Pod, and stale writes then pass`
 
 const OR_SHARE = `${OR_LOSE}; several replicas need store: "postgres" or "etcd" instead`
 
