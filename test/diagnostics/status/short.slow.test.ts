@@ -88,3 +88,13 @@ test('the step to enforce names the time to wait', async (t) => {
   await it.send('PUT /jobs/17/state', 42)
   assert.match(await inTerminal(it), /stop all writes, and wait 2m\. Then restart/)
 })
+
+test('one name that the API rejects is not blamed on the Host header', async (t) => {
+  const it = await stage(t, { routes: undefined }, { declare: ['backup', 'report'] })
+  const send = (line: string, name: string) =>
+    it.send(line, 1, '10.0.0.1', { headers: { 'Fencing-Token-Scope': name } })
+  for (let i = 0; i < 8; i++) await send('PUT /a/status403', 'backup')
+  for (let i = 0; i < 5; i++) await send('PUT /b', 'report')
+  const text = await inTerminal(it)
+  assert.match(text, /^The writes of backup fail at the API\..* - Check the log of the API\. More/)
+})

@@ -97,7 +97,8 @@ export function codeOf({ code, trouble }: Pick<Facts, 'code' | 'trouble'>): Trou
   if (code !== undefined) return code
   if (trouble.startsWith('the proxy is stopping')) return 'stop'
   if (trouble.includes(': the store has lost marks')) return 'marks_lost'
-  if (/^the proxy waits .* has not responded yet$/.test(trouble)) return 'start'
+  if (trouble.endsWith(': the store has not responded yet'))
+    return trouble.startsWith('the proxy waits') ? 'start' : 'silent'
   if (/^the proxy waits .* is in use by another process/.test(trouble)) return 'handover'
   if (/^the history does not respond|again: the store does not respond;/.test(trouble))
     return 'slow'

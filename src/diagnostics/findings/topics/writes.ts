@@ -253,14 +253,16 @@ function countOf(writes: Writes): number {
 }
 
 export function describeFailing(finding: ApiFailing, overview: Overview, now: number): Described {
-  const { routes, reason } = finding
+  const { routes, reason, name } = finding
+  // The API accepts the Host header of the other names.
+  const cause = name !== undefined && Number(reason) > 0 ? 'api_error' : reason
   const where =
     routes.length > 3 ? counted(routes.length, 'route') : listNames(routes.map(nameRoute))
   return {
     title: `${nameWrites(finding)} ${reason === 'unreachable' ? 'have failed' : 'fail'} at the API.`,
     text: describeCounts(finding, `to ${where}`, now),
     detail: RECOVERY,
-    advice: remedyFor(reason, { overview }),
+    advice: remedyFor(cause, { overview }),
   }
 }
 
