@@ -104,7 +104,11 @@ test('ordinary paths and scopes get no warning', async () => {
 
 test('inject and inject check warn, also about a sidecar without annotations', () => {
   const pod = podOf({ annotations: { steering: 'redirect', scope: '/a/{a}, /jobs/$id' } })
-  const sidecar = { name: 'fencing-proxy', args: ['--upstream=http://api', '--scope=/jobs/$id'] }
+  const sidecar = {
+    name: 'fencing-proxy',
+    args: ['--upstream=http://api', '--scope=/jobs/$id'],
+    volumeMounts: [{ name: 'data', mountPath: '/var/lib/fencing-proxy' }],
+  }
   for (const object of [pod, podOf({ metadata: { annotations: {} }, containers: [sidecar] })]) {
     for (const run of [runInject, runInjectCheck]) {
       const { code, messages } = run(JSON.stringify(object), INJECTOR)

@@ -13,7 +13,7 @@ import { NO_CONFIG_MAPS, type ConfigMaps } from '../model/environment.ts'
 import {
   borrowedWorkloadOf,
   sidecarDoubts,
-  unknown,
+  unknownSetting,
   unreadProxyDoubts,
   workloadDoubts,
   type Doubt,
@@ -306,10 +306,10 @@ export class Cluster {
     // One Pod with a claim works with any store.
     if (warnings.length === 0 && fence.mountsStore && fence.hasOwnStore) return
     if (!settings.isKnown('store.type')) {
-      this.#doubt(object, [unknown(settings, 'store.type')])
+      this.#doubt(object, [unknownSetting(settings, 'store.type')])
       return
     }
-    if (!fence.mountsStore) this.#note(object, [NO_VOLUME])
+    if (!fence.mountsStore) this.#doubt(object, [NO_VOLUME])
     this.warnings.push(...warnings.map((warning) => ({ ...warning, object: nameOf(object) })))
   }
 

@@ -1,7 +1,8 @@
 /** What the audit cannot follow in a single Pod or workload. It reports that as not checked, and never as safe. Pure. */
 import { valueAt } from '../../config/explain.ts'
-import { warnOfDapr } from '../inject/mesh.ts'
-import type { PodFence } from '../inject/pod-fence.ts'
+import { isOtherSidecar, warnOfDapr } from '../inject/mesh.ts'
+import { isValidUpstream, type PodFence } from '../inject/pod-fence.ts'
+import { isMonitor } from '../inject/protocol.ts'
 import { serveFlagsOf, type SidecarSettings } from '../inject/sidecar-settings.ts'
 import { findSidecar, SIDECAR } from '../inject/sidecar.ts'
 import { SHARED, type Manifest } from '../inject/workload.ts'
@@ -49,21 +50,47 @@ export function unreadProxyDoubts(pod: Pod, settings: SidecarSettings | undefine
 export function sidecarDoubts(pod: Pod, settings: SidecarSettings, fence: PodFence): string[] {
   const declaresPort = fence.portName !== undefined && settings.value('listen') === undefined
   const keys = ['upstream.url', ...(declaresPort ? [] : ['listen'])]
-  const doubts = keys.filter((key) => !settings.isKnown(key)).map((key) => unknown(settings, key))
+  const doubts = keys
+    .filter((key) => !settings.isKnown(key))
+    .map((key) => unknownSetting(settings, key))
+  if (settings.isKnown('upstream.url')) doubts.push(...upstreamDoubts(pod, settings, fence))
+  if (settings.hasBrokenFile)
+    doubts.push("the sidecar's file has a syntax error: run fencing-proxy check on it")
   const routes = settings.value('routes')
   const modes = isList(routes) ? routes.map((route) => valueAt(route, ['mode'])) : []
-  if (modes.includes('observe') && modes.every((mode) => mode === 'observe' || mode === 'pass')) {
-    doubts.push("no route of the sidecar's file enforces: remove mode: observe")
+  if (modes.length > 0 && modes.every((mode) => mode === 'observe' || mode === 'pass')) {
+    doubts.push(
+      "no route of the sidecar's file enforces: remove mode: observe or mode: pass from one",
+    )
   }
   const dapr = warnOfDapr(pod, fence.localPort, fence.proxyPort)
   return dapr === '' ? doubts : [...doubts, dapr]
 }
 
-export function unknown(settings: SidecarSettings, key: string): string {
+function upstreamDoubts(pod: Pod, settings: SidecarSettings, { appPort }: PodFence): string[] {
+  const upstream = settings.text('upstream.url') ?? ''
+  if (!isValidUpstream(upstream)) {
+    return [
+      "the sidecar's upstream is not valid: give http://HOST:PORT without a path, or unix:/PATH",
+    ]
+  }
+  if (appPort !== undefined || upstream.startsWith('unix:')) return []
+  // A gateway has no app beside it.
+  return pod.spec.containers
+    .filter((one) => one !== settings.container && !isOtherSidecar(one) && !isMonitor(one))
+    .filter(({ ports }) => (ports ?? []).length > 0)
+    .map(
+      ({ name }) =>
+        `the sidecar's upstream is not a local address: if container ${name} is the app, use 127.0.0.1`,
+    )
+}
+
+export function unknownSetting(settings: SidecarSettings, key: string): string {
   // The value itself may contain a password.
   const [placeholder] = /\$\([^()]*\)/.exec(settings.text(key) ?? '') ?? []
   const source = placeholder ?? (settings.unread.join(' or ') || 'a variable')
-  return `the sidecar's setting ${key} depends on ${source}, which cannot be read here: add the ConfigMap to the input, or write the value into the container`
+  const orAdd = /ConfigMap |^\//.test(source) ? ', or add the ConfigMap to the input' : ''
+  return `the sidecar's setting ${key} depends on ${source}, which cannot be read here: write the value into the container${orAdd}`
 }
 
 /** The kinds whose controllers are known to leave their Pod template as it is. */

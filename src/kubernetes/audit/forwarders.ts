@@ -1,4 +1,5 @@
 /** Follows a port of a fenced Pod to the other container that listens there. Pure. */
+import { namesMonitoring } from '../inject/protocol.ts'
 import { portsOf, resolvePort, type Fenced } from './cluster.ts'
 import { isForMetrics, type Neighbour } from './neighbours.ts'
 
@@ -19,6 +20,21 @@ export function neighboursAt(
     .filter((neighbour) => !isForMetrics(neighbour, number, alias))
 }
 
+/** Whether no container declares the port, and one that is not understood may listen there. */
+export function isUnclaimed(
+  subject: Fenced,
+  target: string | number,
+  alias?: string | null,
+): boolean {
+  const { pod, fence, neighbours } = subject
+  const known = [fence.appPort, fence.proxyPort, ...portsOf(pod).map((port) => port.containerPort)]
+  if (typeof target !== 'number' || known.includes(target) || namesMonitoring(alias ?? ''))
+    return false
+  if (neighboursAt(subject, target).some(({ calls }) => calls === 'app' || calls === 'monitor'))
+    return false
+  return neighbours.some(({ calls }) => calls !== 'fence' && calls !== 'elsewhere')
+}
+
 /** The container that passes requests from the port to the app, if one does. */
 export function findForwarder(
   subject: Fenced,
@@ -29,5 +45,5 @@ export function findForwarder(
 }
 
 export function describeForwarder({ name }: Neighbour, { fence }: Fenced): string {
-  return `container ${name} calls the app on port ${fence.localPort ?? ''}: let it call port ${fence.proxyPort} instead`
+  return `container ${name} names the app's own port ${fence.localPort ?? ''}: let it call port ${fence.proxyPort} instead`
 }

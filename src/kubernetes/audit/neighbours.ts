@@ -2,12 +2,12 @@
  * The other containers of a fenced Pod, such as a proxy for authentication. They reach the app over loopback, where no
  * NetworkPolicy applies. Pure.
  *
- * The audit knows no program's syntax. It looks for local addresses in a container's command line, variables and
+ * The audit knows no program's syntax. It looks for local addresses and port numbers in a container's command line, variables and
  * ConfigMaps.
  */
 import { isOtherSidecar } from '../inject/mesh.ts'
 import type { PodFence } from '../inject/pod-fence.ts'
-import { isMonitor, namesMonitoring } from '../inject/protocol.ts'
+import { carriesNoHttp, isMonitor, namesMonitoring } from '../inject/protocol.ts'
 import { findSidecar } from '../inject/sidecar.ts'
 import { environmentOf, filesOf, type ConfigMaps } from '../model/environment.ts'
 import { isTcp, runningContainers, type Container, type Pod, type Port } from '../model/pod.ts'
@@ -35,10 +35,15 @@ export function findNeighbours(pod: Pod, fence: PodFence, configMaps: ConfigMaps
   const callsOf = (container: Container): Neighbour['calls'] => {
     if (isMonitor(container)) return 'monitor'
     const { localPort, proxyPort, entryPort } = fence
-    const named = localPortsOf(pod, container, configMaps)
-    if (localPort !== undefined && named.includes(localPort)) return 'app'
-    if (named.includes(proxyPort) || named.includes(entryPort)) return 'fence'
-    return hasMoved || localPort === undefined ? 'elsewhere' : 'unknown'
+    const whole = textOf(pod, container, configMaps)
+    const text = whole.replace(READ_ONLY_URL, '')
+    if (namesAddress(text, localPort)) return 'app'
+    if (namesNumber(text, localPort)) return 'unknown'
+    if ([proxyPort, entryPort].some((port) => namesAddress(text, port) || namesNumber(text, port)))
+      return 'fence'
+    if (namesAddress(whole.replace(HEALTH_URL, ''), localPort)) return 'monitor'
+    const isDatabase = container.ports?.length && container.ports.every(carriesNoHttp)
+    return hasMoved || isDatabase || localPort === undefined ? 'elsewhere' : 'unknown'
   }
   return others
     .filter((container) => container !== app)
@@ -63,10 +68,26 @@ const LOCAL_ADDRESS = new RegExp(
   'gi',
 )
 
-function localPortsOf(pod: Pod, container: Container, configMaps: ConfigMaps): number[] {
+/** A proxy may ask for the app's health too, so only a URL of metrics shows that a container is an exporter. */
+const HEALTH_URL = /http:\/\/[^\s/]+\/(?:health|ready|live)\w*/g
+const READ_ONLY_URL =
+  /http:\/\/[^\s/]+\/(?:(?:health|ready|live)\w*|metrics|\w+[_-]status|actuator\/prometheus)\b/g
+
+function textOf(pod: Pod, container: Container, configMaps: ConfigMaps): string {
   const { command, args, variables } = environmentOf(container, configMaps)
   const files = filesOf(pod, container, configMaps).map(({ text }) => text)
-  return [...command, ...args, ...Object.values(variables), ...files].flatMap((text) =>
-    [...text.matchAll(LOCAL_ADDRESS)].map(([, inUrl, bare]) => Number(inUrl ?? bare ?? 80)),
+  return [...command, ...args, ...Object.values(variables), ...files].join('\n')
+}
+
+function namesAddress(text: string, port: number | undefined): boolean {
+  return [...text.matchAll(LOCAL_ADDRESS)].some(
+    ([, inUrl, bare]) => Number(inUrl ?? bare ?? 80) === port,
+  )
+}
+
+/** Whether the number stands alone, as in `port_value: 9000`, and not after the name of a host. */
+function namesNumber(text: string, port: number | undefined): boolean {
+  return (
+    port !== undefined && new RegExp(String.raw`(?<![\w.-]|[\w\]]:)${port}(?![\w.])`).test(text)
   )
 }

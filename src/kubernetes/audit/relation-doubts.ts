@@ -15,7 +15,7 @@ import {
   type Subject,
 } from './cluster.ts'
 import { ONE_POD, type Doubt } from './doubts.ts'
-import { describeForwarder, neighboursAt } from './forwarders.ts'
+import { describeForwarder, isUnclaimed, neighboursAt } from './forwarders.ts'
 
 /** All doubts, including those about single objects. */
 export function findDoubts(cluster: Cluster): Doubt[] {
@@ -37,25 +37,34 @@ function neighbourDoubts(cluster: Objects, fenced: readonly Fenced[]): Doubt[] {
   }
   return fenced.flatMap((subject) => {
     const { label, fence, neighbours } = subject
+    const ports = (servicesOf.get(subject) ?? []).flatMap(({ spec }) =>
+      (spec.ports ?? []).filter(isTcp),
+    )
+    const unclaimed = ports
+      .filter((port) => isUnclaimed(subject, targetOf(port), port.name))
+      .map((port) => ({
+        object: label,
+        message: `no container declares port ${targetOf(port)}, to which a Service routes: declare it in the container that listens there`,
+      }))
     const reached = [
-      ...(servicesOf.get(subject) ?? [])
-        .flatMap(({ spec }) => (spec.ports ?? []).filter(isTcp))
-        .flatMap((port) => neighboursAt(subject, targetOf(port), port.name)),
+      ...ports.flatMap((port) => neighboursAt(subject, targetOf(port), port.name)),
       ...neighbours
         .flatMap(({ ports }) => ports.filter(({ hostPort }) => hostPort))
         .flatMap(({ containerPort }) => neighboursAt(subject, containerPort)),
     ]
-    return neighbours.flatMap((neighbour): Doubt[] => {
+    const doubts = neighbours.flatMap((neighbour): Doubt[] => {
       const { name, calls } = neighbour
       // If clients reach it, that is a finding.
       if (calls === 'app' && !reached.includes(neighbour)) {
         const message = `writes may bypass the fence, because ${describeForwarder(neighbour, subject)}`
         return [{ object: label, message }]
       }
-      if (calls !== 'unknown' || !reached.includes(neighbour)) return []
-      const message = `clients reach container ${name}, and it is not known where that sends their requests: if to the app, let it call 127.0.0.1:${fence.proxyPort}, and add its ConfigMap to the input`
+      if (calls !== 'unknown' || neighbour.ports.length === 0 || !reached.includes(neighbour))
+        return []
+      const message = `clients reach container ${name}, and it is not known where that sends their requests: if to the app, name port ${fence.proxyPort} instead of the app's, in its arguments, its variables, or a ConfigMap in the input`
       return [{ object: label, message }]
     })
+    return [...unclaimed, ...doubts]
   })
 }
 
@@ -88,6 +97,8 @@ function foreignPolicyDoubts(policy: Read, fenced: readonly Fenced[]): Doubt[] {
   return [{ object: policy.label, message }]
 }
 
+const CUT_OFF = "; until then, its clients are cut off if a NetworkPolicy closes the app's port"
+
 /** An object without a namespace gets one when it is applied. Finds what would be wrong in each that the input names. */
 function namespaceDoubts(cluster: Objects, fenced: readonly Fenced[]): Doubt[] {
   const { subjects, services, policies, scalers } = cluster
@@ -104,9 +115,9 @@ function namespaceDoubts(cluster: Objects, fenced: readonly Fenced[]): Doubt[] {
   return [...namespaces].flatMap((namespace) =>
     findBypasses(appliedTo(namespace, cluster))
       .filter((finding) => !known.has(keyOf(finding)))
-      .map(({ object, message }) => ({
+      .map(({ way, object, message }) => ({
         object,
-        message: `some objects name no namespace, so name it in all; if they are applied to namespace ${namespace}, then ${message}`,
+        message: `some objects name no namespace, so name it in all; if they are applied to namespace ${namespace}, then ${message}${way === 'numeric-target-port' ? CUT_OFF : ''}`,
       })),
   )
 }

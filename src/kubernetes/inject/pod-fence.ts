@@ -1,6 +1,7 @@
 /** Reads the fence that a Pod already has. Pure. */
 import { posix } from 'node:path'
 import { DATA as DEFAULT_DATA } from '../../config/config.ts'
+import { upstreamUrl } from '../../config/values.ts'
 import {
   findContainer,
   isTcp,
@@ -145,6 +146,12 @@ function portIn(address: string | undefined): number | undefined {
   return digits === undefined ? undefined : Number(digits)
 }
 
+const UPSTREAM = upstreamUrl('')
+
+export function isValidUpstream(text: string): boolean {
+  return UPSTREAM.safeParse(text).success
+}
+
 const LOCAL_URL = /^http(s?):\/\/(\[?127\.[\d.]+\]?|localhost|\[::1\]|0\.0\.0\.0)(?=[:/]|$)/i
 
 /** Where the app listens in this Pod. If only an unknown file says so, the Pod's first port counts. */
@@ -154,7 +161,7 @@ function appPortOf(pod: Pod, settings: SidecarSettings): number | undefined {
     const others = pod.spec.containers.filter((one) => one !== settings.container)
     return others.flatMap(({ ports }) => ports ?? []).find(isTcp)?.containerPort
   }
-  if (!settings.isKnown('upstream.url')) return undefined
+  if (!isValidUpstream(upstream)) return undefined
   const [, tls, host] = LOCAL_URL.exec(upstream) ?? []
   return host === undefined ? undefined : (portIn(upstream) ?? (tls === '' ? 80 : 443))
 }

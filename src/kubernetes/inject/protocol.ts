@@ -29,9 +29,20 @@ export function namesMonitoring(name: string): boolean {
   )
 }
 
+/** The names of ports on which clients usually arrive. */
+const FRONT = /http|api|rest|web|www|proxy|tls|ssl/
+
+/** Whether the port belongs to a database, a broker or the like, and so carries no HTTP, not even inside TLS. */
+export function carriesNoHttp({ name, containerPort }: Port): boolean {
+  if (FRONT.test(name ?? '') || /h2c|rpc|tcp|ajp/.test(name ?? '') || containerPort % 1000 === 443)
+    return false
+  return OTHER_PROTOCOL.test(name ?? '') || OTHER_NUMBERS.includes(containerPort)
+}
+
 /** Whether the container is an exporter of metrics, by its name, its image or the names of all its ports. */
 export function isMonitor(container: Container): boolean {
   const ports = container.ports ?? []
+  if (ports.some(({ name }) => FRONT.test(name ?? '') && !namesMonitoring(name ?? ''))) return false
   return (
     [container.name, programOf(container)].some((name) => /exporter|metrics/.test(name)) ||
     (ports.length > 0 && ports.every(({ name }) => namesMonitoring(name ?? '')))

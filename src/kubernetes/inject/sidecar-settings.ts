@@ -23,6 +23,8 @@ export interface SidecarSettings extends Placed {
   /** Whether it has `--observe`. */
   readonly observes: boolean
   readonly hasFile: boolean
+  /** Whether that file is in the input, and cannot be parsed. */
+  readonly hasBrokenFile: boolean
   /** The sources of settings that are not known, such as `Secret db`. */
   readonly unread: readonly string[]
   /** The value of a key such as `upstream.url`, unchecked and without defaults. */
@@ -70,6 +72,7 @@ export function readSidecarSettings(
     ...placed,
     observes: flags.observe === true,
     hasFile: path !== undefined,
+    hasBrokenFile: file !== undefined && withFile === undefined,
     unread,
     value,
     text,

@@ -59,7 +59,7 @@ export function storeProxyDoubts(pod: Pod, sidecar: SidecarSettings | undefined)
     const startsLater = sidecar.list === 'initContainers' && index > sidecar.index
     if (!startsLater || !isNative(container)) return []
     if (isOtherSidecar(container) || isMonitor(container)) return []
-    const remedy = `make it the first init container, and declare port ${port} in it; or list container ${SIDECAR} after it`
-    return [`${stopsFirst}: ${remedy}`]
+    const remedy = `a container that starts before the sidecar is not fenced until then, but if it only serves the store, make it the first init container, and declare port ${port} in it; if it does not serve the store, make it an ordinary container, or ignore this`
+    return [`${stopsFirst}; ${remedy}`]
   })
 }

@@ -115,6 +115,31 @@ describe('another container of the Pod', () => {
     assertApproved(beside(logs), service('http'), CLOSED)
   })
 
+  test('is not excused by its name, nor by a mention of the fence', () => {
+    const web = [{ name: 'web', containerPort: 4180 }]
+    const named = beside({ ...DIRECT, name: 'metrics-auth', ports: web })
+    assertFound(/^second-port: .*container metrics-auth/, named, service('web'), CLOSED)
+    const both = front({ args: ['--port=9000', '--health=http://localhost:15080'] })
+    assertNotChecked(/container front/, beside(both), service('proxy'), CLOSED)
+    const moved = beside(front({ args: ['--port=15082'] }), {}, { 'port-variable': 'PORT' })
+    assertNotChecked(/container front/, moved, service('proxy'), policy(9000, 4180))
+    assertApproved(beside(front({ args: ['port_value: 15080'] })), service('proxy'), CLOSED)
+  })
+
+  test('is not checked if it may listen on a port that no container declares', () => {
+    for (const name of ['metrics', 'admin']) {
+      const envoy = front({ ports: [{ name, containerPort: 9901 }] })
+      assertNotChecked(/no container declares port 4181/, beside(envoy), service(4181), CLOSED)
+    }
+  })
+
+  test('stays quiet if it only scrapes the app, or is a database', () => {
+    const args = ['--url=http://localhost:9000/metrics']
+    assertApproved(beside(front({ args })), service('proxy'), CLOSED)
+    const redis = front({ ports: [{ name: 'redis', containerPort: 6379 }] })
+    assertApproved(beside(redis), service('redis'), CLOSED)
+  })
+
   test('is not checked if Dapr is going to add it', () => {
     const pod = template({ ...SQLITE, ...NAMED }) as { metadata: { annotations: Json } }
     pod.metadata.annotations['dapr.io/app-port'] = '9000'
@@ -143,6 +168,7 @@ describe('objects with and without a namespace', () => {
   test('are named by inject if it has updated only one of them', () => {
     const said = (...objects: Json[]) => runInject(textOf(objects), FLAGS).messages.join('\n')
     assert.match(said(books(app), service(9000), books(policy(9000))), /^Service books: not che/m)
+    assert.match(said(books(app), service(9000), books(policy(9000))), /cut off/)
     assert.match(said(books(app), policy(9000)), /^NetworkPolicy books: not checked: .*15080/m)
   })
 
@@ -271,9 +297,16 @@ describe('a sidecar that was written manually', () => {
       [{ env: variables({ UPSTREAM: URL }) }, /no upstream/],
       [{ command: ['sh', '-c', `fencing-proxy serve --upstream ${URL}`] }, /command/],
       [{ name: 'fence', env }, /name it fencing-proxy/],
+      [{ env, volumeMounts: [] }, /no volume/],
+      [{ args: [`--upstream=${URL}/api`] }, /upstream is not valid/],
+      [{ args: ['--upstream=http://books'] }, /container api/],
     ] as const) {
       assertNotChecked(doubt, written(fields), ...rest)
     }
+    const flagged = written({ args: [...fromFile.args, `--upstream=${URL}`] })
+    assertNotChecked(/syntax/, flagged, configMap('fence', { main: 'a: [' }), ...rest)
+    const passing = configMap('fence', { main: 'routes: [{ path: /a, mode: pass }]' })
+    assertNotChecked(/no route/, flagged, passing, ...rest)
     const observing = `upstream: ${URL}\nroutes: [{ path: /a, mode: observe }]`
     assertNotChecked(/observe/, written(fromFile), configMap('fence', { main: observing }), ...rest)
   })
@@ -294,8 +327,6 @@ describe('a sidecar that was written manually', () => {
       volumeMounts: [marks, { name: 'scratch', mountPath: '/scratch' }],
     })
     assertFound(/^ephemeral-store: /, elsewhere, ...rest)
-    const bare = textOf([written({ env, volumeMounts: [] }), ...rest])
-    assert.match(runInjectCheck(bare, FLAGS).messages.join(), /mounts no volume/)
     const shared = variables({ STORE_TYPE: 'postgresql', STORE_URL: 'postgres://db/app' })
     assertApproved(written({ env: [...env, ...shared] }, { replicas: 3 }), ...rest)
     const unknown = written({ args: [...fromFile.args, `--upstream=${URL}`] }, { replicas: 3 })
