@@ -19,7 +19,7 @@ import type { Described } from './wording.ts'
 export interface Kind<Of = Finding> {
   /** A replica can judge it alone, for `fencing_findings`. `status` also asks the others, and reads the history. */
   readonly judgedBy: 'replica' | 'status'
-  /** What `show` prints of it, if it concerns the scope. The scope's own advice covers its clients. */
+  /** What `show` prints of it, if it concerns the scope. With `statement`, the scope's own advice replaces its remedy. */
   readonly inShow: 'nothing' | 'statement' | 'all'
   describe(finding: Of, overview: Overview, now: number): Described
   /** Whether another finding says the same already. */

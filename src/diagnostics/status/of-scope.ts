@@ -36,7 +36,8 @@ export function describeScopeStatus(
     if ('route' in finding) return routes.has(finding.route)
     return finding.severity !== 'note'
   })
-  const others = findings.filter((finding) => kindOf(finding).inShow === 'all')
+  const hasOwnSteps = own.some(({ isNothing }) => !isNothing)
+  const others = findings.filter((finding) => kindOf(finding).inShow === 'all' || !hasOwnSteps)
   const advice = adviceOn(others, overview)
   return {
     statements: describeAll(findings, overview),

@@ -98,3 +98,12 @@ test('one name that the API rejects is not blamed on the Host header', async (t)
   const text = await inTerminal(it)
   assert.match(text, /^The writes of backup fail at the API\..* - Check the log of the API\. More/)
 })
+
+test('show does not say that there is nothing to do, beside a finding about the route', async (t) => {
+  const it = await stage(t)
+  await it.send('PUT /jobs/17/state', 42)
+  await it.repeat(12, 'PUT /jobs/18/state', undefined, '10.0.0.2')
+  const { text } = await it.run('show /jobs/17')
+  assert.match(text, /Writes are refused[^]*What to do\n {2}- Make 10\.0\.0\.2 send a token/)
+  assert.doesNotMatch(text, /Nothing/)
+})
