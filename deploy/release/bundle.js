@@ -203,7 +203,7 @@ async function listPackages(builds) {
 
 /** The licences of the packages that went into a build, with their notices. */
 async function licencesOf({ metafile }) {
-  const inputs = Object.keys(metafile.inputs)
+  const inputs = Object.values(metafile.outputs).flatMap((output) => Object.keys(output.inputs))
   const folders = new Set(
     inputs.flatMap((file) => /^(.*node_modules\/(?:@[^/]+\/)?[^/]+)\//.exec(file)?.[1] ?? []),
   )
