@@ -76,3 +76,12 @@ test('a failed reload is not also told as a changed file, at the same replica', 
   ]
   assert.deepEqual(read(findings).titles, ['reload_failed at this one', 'config_changed at b'])
 })
+
+test('an outage does not hide that the writes of one name have failed in an earlier one', () => {
+  const facts = { severity: 'warning', count: 9, since: NOW, until: NOW, routes: [] } as const
+  const { titles } = read([
+    { kind: 'api_unreachable', reason: 'refused', ...facts },
+    { kind: 'writes_failing', reason: 'unreachable', name: 'backup', ...facts },
+  ])
+  assert.equal(titles[1], 'The writes of backup have failed at the API.')
+})

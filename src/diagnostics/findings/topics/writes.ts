@@ -266,9 +266,9 @@ export function describeFailing(finding: ApiFailing, overview: Overview, now: nu
   }
 }
 
-/** Until the API responds again, `api_unreachable` says more. */
-export function repeatsUnreachable({ reason }: ApiFailing, other: Finding): boolean {
-  return reason === 'unreachable' && other.kind === 'api_unreachable'
+/** Until the API responds again, `api_unreachable` says more. It does not say which name has lost its writes. */
+export function repeatsUnreachable({ reason, name }: ApiFailing, other: Finding): boolean {
+  return reason === 'unreachable' && name === undefined && other.kind === 'api_unreachable'
 }
 
 export function describeRefused(
