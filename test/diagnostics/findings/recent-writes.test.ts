@@ -279,3 +279,10 @@ test('the records of 0.3.0 show refusals and failures since the last success', (
     '1 x 500': 'warning writes_failing 1/1 500',
   })
 })
+
+test('an outage of earlier days adds to a new one only if the API has not responded since', () => {
+  const severityAfter = (between: string) =>
+    after(`200, 3 x reset, ${between}72h, 3 x reset`).conclude()[0]?.severity
+  assert.equal(severityAfter(''), 'action')
+  assert.equal(severityAfter('1s, 409, '), 'warning')
+})

@@ -128,7 +128,8 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
   const failed = recent.filter((one) => !hasWorked(one))
   const isHandful = countOf(failed) <= HANDFUL && isRecent(workedAt, streakOf(failed).until)
   if (isHandful || 2 * countOf(failed) < countOf(recent)) return undefined
-  const classes = groupBy(isUnbroken ? inARow : [], ({ result }) => classOf(result))
+  const unbroken = isUnbroken ? withoutEndedOutages(inARow, evidence.now) : []
+  const classes = groupBy(unbroken, ({ result }) => classOf(result))
   // The remedy for an earlier class may have been applied already.
   const urgent = maxBy(
     classes.filter((alike) => needsAction(alike, lastWorked >= 0, evidence)),
@@ -136,6 +137,14 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
   )
   const [mostFrequent] = countReasons(urgent ?? failed)
   return mostFrequent && { recent, reason: mostFrequent.reason, needsAction: urgent !== undefined }
+}
+
+/** An outage of earlier days has not gone on, if the API has responded since. */
+function withoutEndedOutages(failed: Writes, now: number): Writes {
+  const responded = failed.findLastIndex(({ result }) => Number(result) > 0 && !OUTAGES.has(result))
+  return failed.filter(
+    ({ result, until }, i) => i > responded || !OUTAGES.has(result) || isRecent(until, now),
+  )
 }
 
 /** Failures from before a recovery must not add up with later ones. */
