@@ -158,16 +158,15 @@ test('failures of the API add up across routes', () => {
 
 test('failures of the API on several routes do not hide the refusals on one of them', () => {
   const both = '200, 3 x 500, 3 x 500 /files/a'
-  const ofApi = 'action writes_failing 6/6 500'
   assert.deepEqual(ofWrites(`${both}, 10 x missing`), [
-    ofApi,
+    'action writes_failing 16/16 500',
     'action writes_refused 13/13 missing',
   ])
-  assert.deepEqual(ofWrites('200, 10 x missing, 3 x 500, 3 x 500 /files/a'), [
-    ofApi,
+  assert.deepEqual(ofWrites('200, 10 x missing, 1s, 3 x 500, 3 x 500 /files/a'), [
+    'action writes_failing 6/6 500',
     'action writes_refused 13/13 missing',
   ])
-  assert.deepEqual(ofWrites(`${both}, missing`), [ofApi])
+  assert.deepEqual(ofWrites(`${both}, missing`), ['action writes_failing 7/7 500'])
 })
 
 test('of several causes that need action, the finding names the latest', () => {

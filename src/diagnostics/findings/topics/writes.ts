@@ -74,7 +74,7 @@ export function* judgeRoutes(evidence: Recorded): Iterable<ApiFailing | WritesRe
     evidence,
   )
   const isApiFailing = ofApi?.needsAction === true && routesOf(ofApi.recent).length > 1
-  if (isApiFailing) yield toFinding(ofApi, evidence)
+  if (isApiFailing) yield toFinding(withRefusals(ofApi, all), evidence)
   const reported = new Set(isApiFailing ? ofApi.recent : [])
   for (const writes of routes) {
     const trouble = judgeRoute(writes, all, evidence)
@@ -83,6 +83,16 @@ export function* judgeRoutes(evidence: Recorded): Iterable<ApiFailing | WritesRe
     const unreported = isReported ? findRefusals(trouble.recent, evidence) : trouble
     if (unreported !== undefined) yield toFinding(unreported, evidence)
   }
+}
+
+/** A finding speaks of the last writes to its routes, so it counts those that were refused meanwhile, too. */
+function withRefusals(ofApi: Trouble, all: Writes): Trouble {
+  const routes = routesOf(ofApi.recent)
+  const { since } = streakOf(ofApi.recent)
+  const refused = all
+    .filter((one) => !hasWorked(one) && !isOfApi(one.result))
+    .filter(({ route, until }) => routes.includes(route) && until >= since)
+  return { ...ofApi, recent: [...ofApi.recent, ...laterThan(refused, since)] }
 }
 
 /** Refusals that need action, among writes whose other failures are those of the API. */
