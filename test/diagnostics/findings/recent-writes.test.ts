@@ -285,3 +285,11 @@ test('an outage of earlier days adds to a new one only if the API has not respon
   assert.equal(severityAfter(''), 'action')
   assert.equal(severityAfter('1s, 409, '), 'warning')
 })
+
+test('an outage goes on if an API that could not be reached responds with a 5xx', () => {
+  assertEach(ofWrites, {
+    '200, 5 x unreachable, 30s, 503': 'action writes_failing 6/6 503',
+    '200, 5 x unreachable, 30s, 500': 'action writes_failing 6/6 500',
+    '200, 5 x unreachable, 5s, 503': 'warning writes_failing 6/6 unreachable',
+  })
+})

@@ -142,7 +142,7 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
   const classes = groupBy(unbroken, ({ result }) => classOf(result))
   // The remedy for an earlier class may have been applied already.
   const urgent = maxBy(
-    classes.filter((alike) => needsAction(alike, lastWorked >= 0, evidence)),
+    classes.filter((alike) => needsAction(alike, unbroken, lastWorked >= 0, evidence)),
     (alike) => streakOf(alike).until,
   )
   const [mostFrequent] = countReasons(urgent ?? failed)
@@ -152,8 +152,9 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
 /** An outage of earlier days has not gone on, if the API has responded since. */
 function withoutEndedOutages(failed: Writes, now: number): Writes {
   const responded = failed.findLastIndex(({ result }) => Number(result) > 0 && !OUTAGES.has(result))
+  const isOutage = (result: string) => OUTAGES.has(result) || result === 'unreachable'
   return failed.filter(
-    ({ result, until }, i) => i > responded || !OUTAGES.has(result) || isRecent(until, now),
+    ({ result, until }, i) => i > responded || !isOutage(result) || isRecent(until, now),
   )
 }
 
@@ -167,9 +168,10 @@ function hasRecovered(writes: Writes): boolean {
   return writes.length >= HANDFUL && writes.slice(-HANDFUL).every(hasWorked)
 }
 
-/** `failed` are of one class, and no write has worked since the first of them. */
+/** `failed` are those of one class among `inARow`, and no write has worked since the first of them. */
 function needsAction(
   failed: readonly [CountedWrite, ...CountedWrite[]],
+  inARow: Writes,
   hasEverWorked: boolean,
   evidence: Recorded,
 ): boolean {
@@ -178,6 +180,9 @@ function needsAction(
   if (!isRecent(streak.until, now)) return false
   const areMany = streak.count >= REFUSALS_IN_A_ROW
   const goesOn = areMany && isOngoing(streak.until, now)
+  // Any response ends `api_unreachable`, but a 5xx does not end the outage.
+  const unsent = inARow.filter((one) => one.result === 'unreachable' && one.until <= streak.until)
+  const outage = streakOf([...unsent, ...failed])
   const kind = classOf(failed[0].result)
   switch (kind) {
     // The scope's owner may write at a replica that was not asked. `mark_too_high` needs action if the mark is wrong.
@@ -190,9 +195,9 @@ function needsAction(
     case 'unavailable':
       return goesOn
     case 'outage':
-      return hasLasted(streak) || isFailingNow(streak, evidence)
+      return hasLasted(outage) || isFailingNow(outage, evidence)
     case 'error':
-      return streak.count >= FAILURES_IN_A_ROW
+      return streak.count >= FAILURES_IN_A_ROW || hasLasted(outage)
     case 'resource':
       return areMany && !hasEverWorked
     case 'refusal':
