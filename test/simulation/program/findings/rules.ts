@@ -214,12 +214,13 @@ function* countsAreTrue({ overview, ledger }: Look, evidence: Evidence): Iterabl
 /** How a finding may name the reason why it has not worked. */
 function reasonsOf(entry: Entry): string[] {
   const { answer } = entry
-  const atApi = answer === 'down' ? 'unreachable' : answer === 'hang' ? 'timeout' : String(answer)
   // The first write after a stop of the API may meet a connection that is closing.
-  if (!isRefused(entry)) return answer === 'down' ? [atApi, 'reset'] : [atApi]
+  const ifDown = ['unreachable', 'reset']
+  const atApi = answer === 'down' ? ifDown : [answer === 'hang' ? 'timeout' : String(answer)]
+  if (!isRefused(entry)) return atApi
   const withToken = entry.who === 'misnamed' ? 'unscoped' : 'unmatched'
   const atFence = isStale(entry) ? 'stale' : isTokenless(entry) ? 'missing' : withToken
-  return entry.isObserved ? [atFence, atApi] : [atFence]
+  return entry.isObserved ? [atFence, ...atApi] : [atFence]
 }
 
 function* ordinaryWorkIsCalm(look: Look, evidence: Evidence): Iterable<Verdict> {
