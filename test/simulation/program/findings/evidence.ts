@@ -81,9 +81,10 @@ export class Evidence {
     if (!isStale(entry)) return true
     const ofScope = this.ledger.entries.filter(({ scope }) => scope === entry.scope)
     const last = ofScope.findLastIndex((other) => isOwners(other) && other.route !== NONE)
+    // A replica that has left has taken its records along, so the others cannot count those writes.
     const earlier = ofScope
       .slice(last + 1)
-      .filter(isStale)
+      .filter((other) => isStale(other) && this.ledger.running.includes(other.replica))
       .indexOf(entry)
     if (earlier === -1) return false
     if (entry.who === 'reset' && earlier >= MANY) return true
