@@ -96,7 +96,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     sessions: replica.status.otherSessions,
     busy,
     settings,
-    settlingMs: replica.status.settlingMs,
+    settlingMs: replica.status.reportedSettlingMs,
     stale: forwarded,
     resets: lately.resets,
   }

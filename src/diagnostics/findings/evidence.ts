@@ -62,7 +62,7 @@ export interface Evidence extends Recorded {
   /** The scopes that may need attention. */
   readonly busy: readonly ScopeView[]
   readonly settings: Settings
-  /** See `ScopeList`. */
+  /** How long new owners may have to wait for the writes of an earlier run or a dead replica. */
   readonly settlingMs: number
   readonly stale?: ForwardedStale
   /** The resets in the histories of all replicas. */

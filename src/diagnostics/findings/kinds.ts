@@ -33,7 +33,7 @@ export const KINDS: { readonly [Name in Finding['kind']]: Kind<Finding & { kind:
   scopes_waiting:         { judgedBy: 'status',  inShow: 'nothing',   describe: scopes.describeScopes },
   store_failing:          { judgedBy: 'replica', inShow: 'all',       describe: sources.describeStore },
   marks_lost:             { judgedBy: 'replica', inShow: 'all',       describe: marks.describeLostMarks, repeats: marks.repeatsHalt },
-  condition:              { judgedBy: 'replica', inShow: 'all',       describe: sources.describeCondition, repeats: sources.repeatsReload },
+  condition:              { judgedBy: 'replica', inShow: 'all',       describe: sources.describeCondition, repeats: sources.repeatsCondition },
   api_unreachable:        { judgedBy: 'replica', inShow: 'all',       describe: api.describeUnreachable },
   writes_failing:         { judgedBy: 'replica', inShow: 'all',       describe: writes.describeFailing, repeats: writes.repeatsUnreachable },
   below_floor:            { judgedBy: 'replica', inShow: 'all',       describe: marks.describeBelowFloor },

@@ -9,8 +9,8 @@ import { OK, Recorded } from '../records/recorded.ts'
 
 const NOW = '2026-03-03T09:15:00.000Z'
 
-function read(findings: Finding[]): { titles: string[]; advice: string[] } {
-  const overview: Overview = {
+function overviewOf(findings: Finding[]): Overview {
+  return {
     now: NOW,
     version: '',
     upstream: 'http://127.0.0.1:1',
@@ -25,7 +25,10 @@ function read(findings: Finding[]): { titles: string[]; advice: string[] } {
     routes: [],
     names: [],
   }
-  const { headline, problems, advice } = describeStatus(overview)
+}
+
+function read(findings: Finding[]): { titles: string[]; advice: string[] } {
+  const { headline, problems, advice } = describeStatus(overviewOf(findings))
   return {
     titles: [headline, ...problems].map(({ title }) => title),
     advice: advice.map(({ what }) => what),
@@ -84,4 +87,14 @@ test('an outage does not hide that the writes of one name have failed in an earl
     { kind: 'writes_failing', reason: 'unreachable', name: 'backup', ...facts },
   ])
   assert.equal(titles[1], 'The writes of backup have failed at the API.')
+})
+
+test('a note that the replicas share is told once, and a warning for each of them', () => {
+  const atTwo = (severity: Finding['severity']) =>
+    [undefined, 'b'].map((replica) => {
+      const words = { summary: 'Summary.', cause: 'cause', remedy: '' }
+      return { kind: 'condition', severity, replica, event: 'event', since: NOW, ...words } as const
+    })
+  assert.equal(describeStatus(overviewOf(atTwo('note'))).notes.length, 1)
+  assert.equal(read(atTwo('warning')).titles.length, 2)
 })

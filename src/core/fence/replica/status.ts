@@ -104,6 +104,15 @@ export class ReplicaStatus {
     return peers.settlingMs(suspectMs)
   }
 
+  /**
+   * Like `settlingMs`, for a warning. A replica sees the others only at its own renewals, so a live one can seem silent
+   * while such a commit is under way.
+   */
+  get reportedSettlingMs(): number {
+    const { peers, suspectMs } = this.#sources
+    return peers.settlingMs(1.25 * suspectMs)
+  }
+
   /** Like `settlingMs`, for one scope. 0 until a newer owner has met those writes at this replica. */
   settlingMsIn(scope: string): number {
     const { peers, waits, suspectMs } = this.#sources

@@ -273,8 +273,13 @@ export function describeCondition(
   }
 }
 
-/** A file that a reload has refused also differs from the settings in use. */
-export function repeatsReload({ event, replica }: LastingCondition, other: Finding): boolean {
-  if (event !== 'config_changed' || other.kind !== 'condition') return false
-  return other.event === 'reload_failed' && other.replica === replica
+export function repeatsCondition(finding: LastingCondition, other: Finding): boolean {
+  const { severity, event, cause, replica } = finding
+  if (other.kind !== 'condition') return false
+  // A file that a reload has refused also differs from the settings in use.
+  if (event === 'config_changed')
+    return other.event === 'reload_failed' && other.replica === replica
+  // Replicas share their settings, and so the notes about them.
+  const isAlsoHere = other.replica === undefined && other.event === event && other.cause === cause
+  return severity === 'note' && replica !== undefined && isAlsoHere
 }

@@ -389,6 +389,8 @@ describe('a newer owner that waits', () => {
     await pass(3 * RENEWAL_MS)
     replica.stopWaiting('/a')
     assert.deepEqual(waits(), [5_000 - 2 * RENEWAL_MS, SILENCE_MS - 4 * RENEWAL_MS, ['/a']])
+    // The bystander has only just become suspect, so no warning counts it.
+    assert.equal(status.reportedSettlingMs, SILENCE_MS - 4 * RENEWAL_MS)
     await other.commit()
     await pass(3 * RENEWAL_MS)
     assert.deepEqual(waits(), [5_000 - 5 * RENEWAL_MS, 0, []])
