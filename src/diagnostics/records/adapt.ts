@@ -57,9 +57,6 @@ function isForbidden({ result }: RecentWrite): boolean {
 /** The new routes treat the example of this group differently. */
 export function forgetGroup(record: RouteRecord, group: RefusalGroup): void {
   const { reason, example, count, since, until } = group
-  // The paths of unlisted writes are unknown, so they may still fail. Those without a route are forgotten anyway,
-  // because their later successes count for another route, and so could not end their finding.
-  if (hasUnlisted(group) && record.route !== NO_ROUTE) return
   // Without a route, only writes with a token count. Those that were forwarded have the API's result.
   const isAlike = (result: string) =>
     record.route === NO_ROUTE ? example.hasToken : result === reason

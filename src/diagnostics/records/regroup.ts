@@ -25,10 +25,18 @@ export function regroup(
   const isOld = (group: RefusalGroup) =>
     now - group.until > Math.min(settings.keepMs, refusals.isFull(group) ? NIGHTLY_MS : LISTED_MS)
   const old = new Set(refusals.all().filter(isOld))
+  const groups = refusals.take()
+  const lacksRoute = (group: RefusalGroup) =>
+    group.route === NO_ROUTE && group.example.hasToken && reclassify(group, settings) === group
+  // The paths of unlisted writes are unknown, so they may still fail. Those without a route are forgotten anyway, because
+  // their later successes count for another route, and so could not end their finding. But not while others still fail.
+  const mayStillFail = (group: RefusalGroup) =>
+    hasUnlisted(group) &&
+    (group.route !== NO_ROUTE || groups.some((one) => !old.has(one) && lacksRoute(one)))
   let hasNewRoute = false
-  for (const group of refusals.take()) {
+  for (const group of groups) {
     if (old.has(group)) dropGroup(routes.of(group.route, group.isPass, group.until), group, true)
-    else if (place(routes, refusals, group, settings) && group.route === NO_ROUTE)
+    else if (place(routes, refusals, group, settings, mayStillFail) && group.route === NO_ROUTE)
       hasNewRoute = true
   }
   if (hasNewRoute) backdateUnrouted(routes.of(NO_ROUTE, false, now), refusals.all())
@@ -43,6 +51,7 @@ function place(
   refusals: RefusalTable,
   group: RefusalGroup,
   settings: RecordSettings,
+  mayStillFail: (group: RefusalGroup) => boolean,
 ): boolean {
   const next = group.route === OTHER_ROUTES ? group : reclassify(group, settings)
   if (next === group) {
@@ -50,7 +59,7 @@ function place(
     return false
   }
   const record = routes.of(group.route, group.isPass, group.until)
-  forgetGroup(record, group)
+  if (!mayStillFail(group)) forgetGroup(record, group)
   if (next === undefined) {
     dropGroup(record, group, hasUnlisted(group))
   } else {

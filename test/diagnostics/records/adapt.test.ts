@@ -208,3 +208,15 @@ test('a group is forgotten with no more writes than it has, and only with those 
     )
   }
 })
+
+test('unlisted writes without a route are not forgotten while listed ones with a token still have none', () => {
+  const it = new Recorded()
+  for (let i = 0; i < MAX_PATHS_PER_SENDER; i++) it.record(`PUT /v3/x${i}`, 'unmatched', 'refused')
+  const upstream = 'http://127.0.0.1:2'
+  it.reload({ upstream })
+  it.recorder.follow()
+  for (let i = 0; i < 40; i++) it.record(`PUT /v3/y${i}`, 'unmatched', 'refused')
+  it.record('PUT /v2/jobs/1', 'unmatched', 'refused')
+  it.reload({ upstream, routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+  assert.equal(unroutedOf(it)?.severity, 'action')
+})
