@@ -1,21 +1,9 @@
 import assert from 'node:assert/strict'
-import { existsSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { test } from 'node:test'
-import { captures, PAGES, read } from './pages.ts'
-
-/** A page without its code blocks, where `#` and `[` mean something else. */
-const prose = (page: string) => read(page).replace(/^```.*?^```$/gms, '')
-
-/** The anchors that GitHub gives to the headings of a page. */
-function anchorsOf(page: string): string[] {
-  return captures(prose(page), /^#+ (.*)$/gm).map((heading) =>
-    heading
-      .toLowerCase()
-      .replace(/[^\p{L}\p{N}\s_-]/gu, '')
-      .replaceAll(' ', '-'),
-  )
-}
+import { anchorsOf, captures, filesIn, PAGES, prose, read } from './pages.ts'
+import { brokenReferences } from './references.ts'
 
 /** The files and anchors of this project that a page links to or embeds. */
 function linksOf(page: string): { file: string; anchor: string | undefined }[] {
@@ -44,6 +32,28 @@ test('every repository path that a page names exists', () => {
       assert.ok(existsSync(file), `${page} names ${file}`)
     }
   }
+})
+
+test('every path and heading that a message, alert, dashboard, chart or sample names exists', () => {
+  const files = ['config', 'deploy', 'src']
+    .flatMap((folder) => filesIn(folder, ''))
+    .filter((file) => statSync(file).isFile() && !PAGES.includes(file))
+  for (const file of files) assert.deepEqual(brokenReferences(read(file)), [], file)
+})
+
+test('a wrong path, anchor or heading is found', () => {
+  const text = `
+    runbook_url: docs/runbook.md#fencingproxydown, docs/runbook.md#no-such-alert
+    # See docs/start/install.md. Or see config/no-such-sample.yaml.
+    # https://example.com/docs/other.md
+    why: 'See "Generations" or "No such heading" in the manual.'
+    "description": "The runbook has the steps under \\"No such alert\\"."`
+  assert.deepEqual(brokenReferences(text), [
+    'docs/runbook.md#no-such-alert',
+    'config/no-such-sample.yaml',
+    'No such heading',
+    'No such alert',
+  ])
 })
 
 test('the README leads to every page', () => {

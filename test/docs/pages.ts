@@ -21,6 +21,21 @@ export function captures(text: string, pattern: RegExp): string[] {
   return [...text.matchAll(pattern)].map(([, group = '']) => group)
 }
 
+/** A page without its code blocks, where `#` and `[` mean something else. */
+export const prose = (page: string) => read(page).replace(/^```.*?^```$/gms, '')
+
+export const headingsOf = (page: string) => captures(prose(page), /^#+ (.*)$/gm)
+
+/** The anchors that GitHub gives to the headings of a page. */
+export function anchorsOf(page: string): string[] {
+  return headingsOf(page).map((heading) =>
+    heading
+      .toLowerCase()
+      .replace(/[^\p{L}\p{N}\s_-]/gu, '')
+      .replaceAll(' ', '-'),
+  )
+}
+
 /** The text under a second-level heading. */
 export function section(page: string, heading: string): string {
   const sections = read(page).split(/^## /m)
