@@ -1,6 +1,6 @@
 import { isLaterMinute, type RefusalGroup, type RouteKey } from './types.ts'
 
-/** Limits for each reason. A sender counts once for each route that it uses. */
+/** Limits for each reason, once for writes with a token and once for the others. A sender counts once for each route that it uses. */
 export const MAX_SENDERS = 100
 export const MAX_PATHS_PER_SENDER = 20
 
@@ -79,7 +79,7 @@ export class RefusalTable {
   }
 
   #reasonOf(group: RefusalGroup): Reason {
-    const key = `${group.reason} ${group.handling}`
+    const key = `${group.reason} ${group.handling} ${group.example.hasToken}`
     let reason = this.#reasons.get(key)
     if (reason === undefined) {
       reason = { senders: new Map(), others: new Map(), sharedPaths: 0 }
@@ -94,6 +94,11 @@ export function hasUnlisted({ rest, count }: RefusalGroup): boolean {
   return rest !== undefined && count > 1
 }
 
+/** The segments that the paths of all its writes have, as far as that is known. */
+export function sharedSegments(group: RefusalGroup): string[] {
+  return (group.sharedPath ?? (hasUnlisted(group) ? '' : group.example.path)).split('/')
+}
+
 export function routeKey({ route, isPass }: RouteKey): string {
   return `${isPass} ${route}`
 }
@@ -106,6 +111,7 @@ function hasSameSender(one: RefusalGroup, other: RefusalGroup): boolean {
     one.route === other.route &&
     one.isPass === other.isPass &&
     one.rest === other.rest &&
+    one.example.hasToken === other.example.hasToken &&
     one.example.sender === other.example.sender
   )
 }
@@ -147,8 +153,8 @@ function addToPaths(
 }
 
 function pathKey({ example }: RefusalGroup): string {
-  const { method, path, isUpgrade, hasToken, proxy, userAgent = '', name = '' } = example
-  return `${method} ${isUpgrade} ${hasToken} ${proxy} ${shapeOf(path)} ${userAgent}\n${name}`
+  const { method, path, isUpgrade, proxy, userAgent = '', name = '' } = example
+  return `${method} ${isUpgrade} ${proxy} ${shapeOf(path)} ${userAgent}\n${name}`
 }
 
 function addToOthers(
@@ -158,6 +164,10 @@ function addToOthers(
   keep: Keep,
 ): RefusalGroup {
   if (known === undefined) return { ...keep(group), rest }
+  const segments = sharedSegments(group)
+  known.sharedPath = sharedSegments(known)
+    .map((segment, i) => (segment === segments[i] ? segment : '*'))
+    .join('/')
   if (group.until > known.until) replaceExample(known, keep(group))
   addCounts(known, group)
   return known

@@ -2,7 +2,7 @@
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { backdateUnrouted, forgetGroup } from './adapt.ts'
 import { reclassify, type RecordSettings } from './reclassify.ts'
-import { hasUnlisted, type RefusalTable } from './refusal-table.ts'
+import { hasUnlisted, sharedSegments, type RefusalTable } from './refusal-table.ts'
 import { dropGroup } from './retention.ts'
 import { countResult } from './route-record.ts'
 import type { RouteRecords } from './routes.ts'
@@ -25,18 +25,10 @@ export function regroup(
   const isOld = (group: RefusalGroup) =>
     now - group.until > Math.min(settings.keepMs, refusals.isFull(group) ? NIGHTLY_MS : LISTED_MS)
   const old = new Set(refusals.all().filter(isOld))
-  const groups = refusals.take()
-  const lacksRoute = (group: RefusalGroup) =>
-    group.route === NO_ROUTE && group.example.hasToken && reclassify(group, settings) === group
-  // The paths of unlisted writes are unknown, so they may still fail. Those without a route are forgotten anyway, because
-  // their later successes count for another route, and so could not end their finding. But not while others still fail.
-  const mayStillFail = (group: RefusalGroup) =>
-    hasUnlisted(group) &&
-    (group.route !== NO_ROUTE || groups.some((one) => !old.has(one) && lacksRoute(one)))
   let hasNewRoute = false
-  for (const group of groups) {
+  for (const group of refusals.take()) {
     if (old.has(group)) dropGroup(routes.of(group.route, group.isPass, group.until), group, true)
-    else if (place(routes, refusals, group, settings, mayStillFail) && group.route === NO_ROUTE)
+    else if (place(routes, refusals, group, settings) && group.route === NO_ROUTE)
       hasNewRoute = true
   }
   if (hasNewRoute) backdateUnrouted(routes.of(NO_ROUTE, false, now), refusals.all())
@@ -51,7 +43,6 @@ function place(
   refusals: RefusalTable,
   group: RefusalGroup,
   settings: RecordSettings,
-  mayStillFail: (group: RefusalGroup) => boolean,
 ): boolean {
   const next = group.route === OTHER_ROUTES ? group : reclassify(group, settings)
   if (next === group) {
@@ -59,7 +50,7 @@ function place(
     return false
   }
   const record = routes.of(group.route, group.isPass, group.until)
-  if (!mayStillFail(group)) forgetGroup(record, group)
+  if (!mayStillFail(group, settings)) forgetGroup(record, group)
   if (next === undefined) {
     dropGroup(record, group, hasUnlisted(group))
   } else {
@@ -67,6 +58,18 @@ function place(
     refusals.add({ ...next, route: addCount(routes, next, next.count).route })
   }
   return true
+}
+
+/**
+ * Unlisted writes may still fail, although their example has changed. But the later successes of those without a route
+ * count for another route, and so cannot end their finding. It ends if all of them fit their example's new route.
+ */
+function mayStillFail(group: RefusalGroup, settings: RecordSettings): boolean {
+  if (!hasUnlisted(group)) return false
+  const route = settings.match(group.example)?.route
+  if (group.route !== NO_ROUTE || route === undefined) return true
+  const shared = sharedSegments(group)
+  return route.split('/').some((segment, i) => !/[{*]/.test(segment) && segment !== shared[i])
 }
 
 function addCount(routes: RouteRecords, group: RefusalGroup, count: number): RouteRecord {

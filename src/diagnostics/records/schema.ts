@@ -75,6 +75,8 @@ export function createSchema() {
     handling,
     /** The group stands for all further paths of its sender, or for all further senders. */
     rest: maybe(z.enum(['paths', 'senders'])),
+    /** With `rest`: what its paths have in common, with `*` for each segment that differs. Absent up to 0.4.0. */
+    sharedPath: text.optional(),
     /** A write from the minute of the last. In a group with `rest`, the last. */
     example,
     /** The `matchText` of the example when it was recorded. */

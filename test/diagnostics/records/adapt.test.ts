@@ -9,7 +9,7 @@ import {
 import { createRouteRecord } from '../../../src/diagnostics/records/route-record.ts'
 import { NO_ROUTE, type Records } from '../../../src/diagnostics/records/types.ts'
 import { after, asReleased, play, restart } from '../findings/story.ts'
-import { JOBS, NO_TOKEN, Recorded } from './recorded.ts'
+import { JOBS, NO_TOKEN, Recorded, TOKEN } from './recorded.ts'
 
 const OTHER_API = { upstream: 'http://127.0.0.1:2' }
 
@@ -86,8 +86,8 @@ test('the failures that a new route leaves have their own times, also if they ar
     for (let i = 0; i < scanned; i++) scan(`/page${i}`)
     const since = new Date(it.now + 1).toISOString()
     for (let i = 0; i < 12; i++) it.record('PUT /v3/jobs/1', 'unmatched', 'refused')
-    if (scanned > 0) scan('/last')
     const until = new Date(it.now).toISOString()
+    if (scanned > 0) scan('/last')
     it.now += 3_600_000
     for (let i = 0; i < 100; i++)
       it.record('PUT /v2/jobs/1', 'unmatched', 'refused', { sender: '10.0.0.2' })
@@ -111,6 +111,36 @@ test('a route for the last of the unlisted writes does not end the failures of t
     it.record('PUT /v2/jobs/1', reason, 'refused', { headers: NO_TOKEN })
     it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }, ...routes] })
     assert.ok(it.findings().includes('action writes_refused'), reason)
+  }
+})
+
+test('a new route for the first and the last of many paths does not end the failures of those between', () => {
+  for (const headers of [TOKEN, NO_TOKEN]) {
+    const it = new Recorded()
+    for (let i = 0; i < 2 * MAX_PATHS_PER_SENDER; i++)
+      it.record(`PUT /api/jobs/job${i}`, 'unmatched', 'refused', { headers })
+    for (let i = 0; i < 40; i++) it.record(`PUT /api/files/file${i}`, 'unmatched', 'refused')
+    it.record('PUT /api/jobs/last', 'unmatched', 'refused')
+    const file = { routes: [{ path: JOBS }, { path: `/api${JOBS}` }] }
+    assert.equal(unroutedOf(restart(it, file))?.severity, 'action')
+    it.reload(file)
+    assert.equal(unroutedOf(it)?.severity, 'action')
+  }
+})
+
+test('a new route ends the failures of unlisted writes, whatever else has had no route', () => {
+  const others = {
+    'the last has no token': ['PUT /v2/jobs/last', { headers: NO_TOKEN }],
+    'another path has no token': ['PUT /wp-login.php', { headers: NO_TOKEN }],
+  } as const
+  for (const [name, [line, details]] of Object.entries(others)) {
+    const it = new Recorded()
+    for (let i = 0; i < 2 * MAX_PATHS_PER_SENDER; i++)
+      it.record(`PUT /v2/jobs/job${i}`, 'unmatched', 'refused')
+    it.record(line, 'unmatched', 'refused', details)
+    const next = restart(it)
+    next.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+    assert.equal(unroutedOf(next), undefined, name)
   }
 })
 

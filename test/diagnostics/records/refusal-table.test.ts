@@ -85,13 +85,21 @@ test('a group spans the times of its writes, and has an example from the minute 
     ['paths', '/jobs/3'],
     ['senders', '/jobs/3'],
   ] as const) {
-    const writes = [59_000, 60_000, 61_000, 5].map((at, i) =>
-      group({ path: `/jobs/${i + 1}` }, { rest, count: 2, since: at - 1, until: at }),
-    )
+    const writes = [59_000, 60_000, 61_000, 5].map((at, i) => {
+      const path = `/jobs/${i + 1}`
+      const shared = rest && { sharedPath: path }
+      return group({ path }, { rest, count: 2, since: at - 1, until: at, ...shared })
+    })
+    const shared = rest && { sharedPath: '/jobs/*' }
     assert.deepEqual(tableOf(...writes).all(), [
-      group({ path: expected }, { rest, count: 8, since: 4, until: 61_000 }),
+      group({ path: expected }, { rest, count: 8, since: 4, until: 61_000, ...shared }),
     ])
   }
+})
+
+test('the unlisted paths of 0.4.0 are not taken for that of their example', () => {
+  const writes = [2, 1].map((count) => group({ path: '/jobs/1' }, { rest: 'paths', count }))
+  assert.equal(tableOf(...writes).all()[0]?.sharedPath, '')
 })
 
 test('each sender and each of its first programs gets a group, however many paths the others have', () => {
