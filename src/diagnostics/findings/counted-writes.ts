@@ -10,6 +10,8 @@ export interface CountedWrite extends RecentWrite {
   readonly route: string
   /** Undefined for the responding replica. */
   readonly replica: string | undefined
+  /** See `laterThan`. More such writes may have come just before. */
+  readonly isPartial?: true
 }
 
 /** An owner counts as writing for this long after its last write. */
@@ -53,7 +55,15 @@ export function inOrder<T extends RecentWrite>(writes: readonly T[]): T[] {
 
 /** The writes that have certainly come after `at`. Of merged writes that began earlier, that is only the last. */
 export function laterThan<T extends RecentWrite>(writes: readonly T[], at: number): T[] {
-  return writes.map((one) => (one.since < at ? { ...one, count: 1, since: one.until } : one))
+  return writes.map((one) =>
+    one.since < at ? { ...one, count: 1, since: one.until, isPartial: true } : one,
+  )
+}
+
+/** The last of these writes, from the time on when none is left out. */
+export function completePart(writes: readonly CountedWrite[]): readonly CountedWrite[] {
+  const at = latest(writes.filter(({ isPartial }) => isPartial).map(({ until }) => until))
+  return at === 0 ? writes : completePart(after(writes, at))
 }
 
 /**

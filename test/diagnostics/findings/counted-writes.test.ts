@@ -7,6 +7,7 @@ import {
   after,
   asReleased,
   assertEach,
+  factsOf,
   play,
   problems,
   repeat,
@@ -184,7 +185,7 @@ test('a new owner counts as refused only while it waits for longer than the sett
 test('of merged writes that began before a time, only the last is certain to be later', () => {
   const merged = (since: number) => ({ result: 'missing', count: 9, since, until: 20 })
   assert.deepEqual(laterThan([merged(9), merged(10)], 10), [
-    { ...merged(20), count: 1 },
+    { ...merged(20), count: 1, isPartial: true },
     merged(10),
   ])
 })
@@ -202,4 +203,24 @@ test('the record of a removed route does not count, even if it still has recent 
   const records = it.recorder.read()
   const routes = records.routes.map((record) => ({ ...record, mode: undefined }))
   assert.deepEqual(countedWrites(new Recorded().evidence({ ...records, routes })), [])
+})
+
+test('a finding counts every write since its first, also if a replica has merged earlier ones with them', () => {
+  for (const result of ['stale', 'missing']) {
+    const [one, other] = replicas()
+    play(other, `40 x ${result}`)
+    play(one, '200, 30m')
+    for (let i = 0; i < 100; i++) for (const it of [one, other]) play(it, result)
+    const findings = one.conclude(other.recorder.read())
+    const [[count, since, until] = []] = factsOf(
+      findings,
+      'writes_refused',
+      'count',
+      'since',
+      'until',
+    )
+    // Each write takes a millisecond.
+    assert.equal(count, Date.parse(String(until)) - Date.parse(String(since)) + 1, result)
+    assert.ok(Number(count) >= 30, result)
+  }
 })

@@ -5,7 +5,13 @@ import { NO_ROUTE, RECENT_WRITES, STALE, TRANSIENT, WORKED } from '../../records
 import { remedyFor } from '../../remedies/remedies.ts'
 import type { Overview } from '../../views.ts'
 import { ago, counted, listNames, readable, sentence, thousands } from '../../words.ts'
-import { countedWrites, inOrder, laterThan, type CountedWrite } from '../counted-writes.ts'
+import {
+  completePart,
+  countedWrites,
+  inOrder,
+  laterThan,
+  type CountedWrite,
+} from '../counted-writes.ts'
 import {
   isoTime,
   isRecent,
@@ -225,10 +231,11 @@ function isOfApi(result: string): boolean {
   return Number(result) > 0 || OUTAGES.has(result) || result === 'unreachable'
 }
 
-export function toFinding(
-  { recent, reason, needsAction }: Trouble,
-  evidence: Recorded,
-): ApiFailing | WritesRefused {
+export function toFinding(trouble: Trouble, evidence: Recorded): ApiFailing | WritesRefused {
+  const { reason, needsAction } = trouble
+  // The counts must fit the stated period, and show the reason.
+  const complete = completePart(trouble.recent)
+  const recent = complete.some(({ result }) => result === reason) ? complete : trouble.recent
   const failed = recent.filter((one) => !hasWorked(one))
   const { count, since, until } = streakOf(failed)
   const replicas = unique(recent.map(({ replica }) => replica))
