@@ -223,11 +223,18 @@ function reasonsOf(entry: Entry): string[] {
   return entry.isObserved ? [atFence, ...atApi] : [atFence]
 }
 
+const OF_OBSERVED_REFUSALS: readonly Finding['kind'][] = ['no_route', 'refusals', 'stale_forwarded']
+
 function* ordinaryWorkIsCalm(look: Look, evidence: Evidence): Iterable<Verdict> {
-  const { ledger, isCalm, needsAction, now } = look
+  const { ledger, overview, isCalm, needsAction, now } = look
   const { doubts, suspects, fresh } = evidence
-  if (doubts.length > 0 && evidence.isBriefOutage(suspects))
-    yield ['briefOutage', !needsAction, `${suspects.length} requests have failed`]
+  if (doubts.length > 0 && evidence.isBriefOutage(suspects)) {
+    // An observed write that enforcing would refuse needs action for that, whatever the API has responded.
+    const excused = suspects.some(isRefused) ? OF_OBSERVED_REFUSALS : []
+    const urgent = overview.findings.filter(({ severity }) => severity === 'action')
+    const holds = urgent.every(({ kind }) => excused.includes(kind))
+    yield ['briefOutage', holds, `${suspects.length} requests have failed`]
+  }
   if (doubts.length > 0) return
 
   const isProof = (entry: Entry) =>
