@@ -79,9 +79,11 @@ test('the manual shows the annotations of the Deployment with three replicas', (
 test('the commands of the documents name the container that the StatefulSet has', () => {
   const pod = at(ofKind(readObjects(read('statefulset.yaml')), 'StatefulSet'), 'spec.template.spec')
   const { initContainers } = pod as { initContainers: readonly { name: string }[] }
-  const texts = ['docs/operate/operations.md', 'src/cli/commands/admin.ts'].map((file) =>
-    readFileSync(file, 'utf8'),
-  )
+  const texts = [
+    'docs/operate/diagnosis.md',
+    'docs/operate/recovery.md',
+    'src/cli/commands/admin.ts',
+  ].map((file) => readFileSync(file, 'utf8'))
   const named = [...texts.join('\n').matchAll(/kubectl exec jobs-api-0 (\S+ \S+)/g)].map(
     ([, flag]) => flag,
   )

@@ -15,8 +15,10 @@ import { shows } from './excerpt.ts'
 import { captures, read, section } from './pages.ts'
 import { assertTranscript } from './transcript.ts'
 
+const DIAGNOSIS = 'docs/operate/diagnosis.md'
 const OPERATIONS = 'docs/operate/operations.md'
 const PRUNING = 'docs/operate/pruning.md'
+const RECOVERY = 'docs/operate/recovery.md'
 
 const DAY = 24 * HOUR
 
@@ -57,19 +59,13 @@ async function sendWaiting(it: Stage, token: number): Promise<void> {
   await until(async () => (await it.run('scopes --waiting')).text.includes('10.0.0.2'))
 }
 
-test('operations begin with the status of a healthy proxy', async (t) => {
-  const it = await stage(t)
-  await it.repeat(40, 'PUT /jobs/17/state', 42)
-  await assertTranscript(opening(OPERATIONS), onStage(it))
-})
-
-test('the runbook begins with the status of a proxy whose API is down', async (t) => {
+test('a diagnosis begins with the status of a proxy whose API is down', async (t) => {
   const it = await stage(t)
   await it.repeat(40, 'PUT /jobs/17/state', 42)
   it.api.server.close()
   await it.repeat(12, 'PUT /jobs/17/state', 42)
   await assertTranscript(
-    opening('docs/runbook.md').replace(':9000', `:${it.api.port}`),
+    section(DIAGNOSIS, 'Begin with `status`').replace(':9000', `:${it.api.port}`),
     onStage(it),
   )
 })
@@ -79,7 +75,7 @@ test('a refused job, and its history', async (t) => {
   await it.repeat(10, 'PUT /jobs/17/state', 41, '10.0.0.2')
   await it.repeat(30, 'PUT /jobs/17/state', 42)
   await it.repeat(2, 'PUT /jobs/17/state', 41, '10.0.0.2')
-  await assertTranscript(section(OPERATIONS, 'Finding out why a job is refused'), onStage(it))
+  await assertTranscript(section(DIAGNOSIS, 'Finding out why a job is refused'), onStage(it))
   await assertTranscript(opening('docs/operate/history.md'), onStage(it))
 })
 
@@ -88,7 +84,7 @@ test('a scope that waits for a response', async (t) => {
   it.send('PUT /jobs/17/hang', 41).catch(() => undefined)
   await until(() => it.api.seen.length === 1)
   await sendWaiting(it, 42)
-  const blocked = section(OPERATIONS, 'Diagnosing a blocked scope').replace('/state', '/hang')
+  const blocked = section(DIAGNOSIS, 'Diagnosing a blocked scope').replace('/state', '/hang')
   await assertTranscript(blocked, onStage(it))
 })
 
@@ -108,16 +104,21 @@ test('a reload and a stop', async (t) => {
   assert.ok(shows(proxy.lines.join('\n'), shown), proxy.lines.join('\n'))
 })
 
-test('a backup, and its restore after the loss of the store', async (t) => {
-  const { folder, proxy, start, write, run } = await installed(t)
-  await assertTranscript(section(OPERATIONS, 'Backup'), run)
-  await write(17, 43)
-  await stop(proxy)
+test('a backup', async (t) => {
+  await assertTranscript(section(RECOVERY, 'Backup'), (await installed(t)).run)
+})
+
+test('the rescue of a deleted store', async (t) => {
+  const { folder, proxy, start, run } = await installed(t)
   await rm(path.join(folder, 'data/fence.db'))
-  const restore = section(OPERATIONS, 'Restore').replace('waits 10s', 'waits 1s')
-  await assertTranscript(restore, run)
-  await start()
-  assert.match(await run('fencing-proxy status'), /^All is well/)
+  const steps = captures(section(RECOVERY, 'A deleted store'), /`(fencing-proxy [^`]+)`/g)
+  const [backup = '', restore = ''] = steps
+  await run(backup)
+  await stop(proxy)
+  assert.match(await run(restore), /LOST/)
+  const { port } = await start()
+  const write = (token: number) => request(port, { method: 'PUT', path: '/jobs/17/state', token })
+  assert.deepEqual([(await write(41)).status, (await write(42)).status], [409, 200])
 })
 
 test('a move of the store', async (t) => {

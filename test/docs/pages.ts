@@ -45,6 +45,12 @@ export function section(page: string, heading: string): string {
   )
 }
 
+/** The code blocks that are marked `sample=NAME`, in their order. */
+export function samplesOf(text: string): [name: string, block: string][] {
+  const matches = text.matchAll(/^```\w+ sample=(\S+)\n(.*?)^```$/gms)
+  return Array.from(matches, ([, name = '', block = '']) => [name, block])
+}
+
 /** Each code span in the first column of the tables, with the second column of its row. */
 export function tableEntries(text: string): [name: string, value: string][] {
   return [...text.matchAll(/^\| (`[^|]+) \|([^|]+)\|/gm)].flatMap(([, names = '', value = '']) =>

@@ -7,14 +7,16 @@ import { captures } from './pages.ts'
 const VARYING =
   /\d{4}-\d\d-\d\d[T ][\d:.]+Z?|\d\d:\d\d UTC|\b\d+ (?:ms|s|bytes)\b|[0-9a-f]{8}-[0-9a-f-]{27}/g
 
-/** `run` returns all that a command has printed. */
-export async function assertTranscript(
-  text: string,
-  run: (command: string) => Promise<string>,
-): Promise<void> {
-  const steps = captures(text, /^ *```console\n(.*?)^ *```$/gms).flatMap((block) =>
-    block.split(/^ *\$ /m).slice(1),
-  )
+/** Returns all that a command has printed. */
+type Run = (command: string) => Promise<string>
+
+export function assertTranscript(text: string, run: Run): Promise<void> {
+  return assertSteps(captures(text, /^ *```console\n(.*?)^ *```$/gms).join(''), run)
+}
+
+/** `block` is the content of a `console` block. */
+export async function assertSteps(block: string, run: Run): Promise<void> {
+  const steps = block.split(/^ *\$ /m).slice(1)
   assert.notEqual(steps.length, 0, 'the text has no command')
   const normalize = (lines: string) => lines.replace(VARYING, 'N')
   for (const step of steps) {

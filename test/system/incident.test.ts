@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { readFileSync } from 'node:fs'
 import { chmod, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { after, before, describe, test } from 'node:test'
@@ -10,11 +9,12 @@ import { selfSigned } from '../support/certificate.ts'
 import { temporaryFolder, until } from '../support/harness.ts'
 import { barriers, crowded, PHONE, startBrowser, visit, withoutBrowser } from './ui/browser.ts'
 import { QUIET, startIncident, type Incident } from '../tools/incident/incident.ts'
+import { read } from '../docs/pages.ts'
 import { CLI } from '../support/built.ts'
 
-/** What an operator does in an incident of real workers: reads the page, and follows docs/runbook.md. */
+/** What an operator does in an incident of real workers: reads the page, and follows the runbook and the diagnosis. */
 
-const runbook = readFileSync('docs/runbook.md', 'utf8')
+const manual = read('docs/runbook.md') + read('docs/operate/diagnosis.md')
 
 /** What the page says of each scope that has or had a problem. */
 const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: RegExp])[] = [
@@ -32,7 +32,7 @@ const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: Reg
   ['/jobs/88', /^worker-m holds it for another .*, and was heard from /, /^Nothing\./],
 ]
 
-/** Every command of the page, with what the page expects of its output. */
+/** Every command of both pages, with what they expect of its output. */
 const COMMANDS: readonly (readonly [command: string, ...shows: RegExp[]])[] = [
   ['df -h /var/lib/fencing-proxy', /\d%/],
   [
@@ -43,8 +43,7 @@ const COMMANDS: readonly (readonly [command: string, ...shows: RegExp[]])[] = [
   ],
   ['fencing-proxy show /jobs/17', /a write of worker-b[^]*restart the API[^]*Do not restart/],
   ['fencing-proxy release /jobs/204 1', /worker-x has ended/],
-  ['fencing-proxy status', /stale token/],
-  ['fencing-proxy status', /New owners are blocked in \w+ scope/, /What to do/],
+  ['fencing-proxy status', /stale token/, /New owners are blocked in \w+ scope/, /What to do/],
   ['fencing-proxy history --since 1h --event outcome_unknown', /\/jobs\/202 .* reset$/m],
   ['fencing-proxy history --since 1h --event stale_write', /\/jobs\/88 .*stale_write ×4/],
   ['openssl x509 -noout -enddate -in /run/secrets/tls.crt', /^notAfter=/],
@@ -112,13 +111,15 @@ describe('in an incident', () => {
     },
   )
 
-  test('every command of the runbook does what the runbook says', async (t) => {
-    const blocks = [...runbook.matchAll(/^ *```sh\n([^]*?)^ *```$/gm)]
+  test('every command of the runbook and the diagnosis does what they say', async (t) => {
+    const blocks = [...manual.matchAll(/^ *```sh\n([^]*?)^ *```$/gm)]
     const commands = blocks.flatMap(([, block = '']) => block.trim().split(/\n\s*/))
+    const known = new Set(COMMANDS.map(([command]) => command))
     assert.deepEqual(
-      commands,
-      COMMANDS.map(([command]) => command),
+      commands.filter((command) => !known.has(command)),
+      [],
     )
+    for (const command of known) assert.ok(manual.includes(command), command)
 
     const { api, workers, dataFolder } = incident
     const bin = await temporaryFolder(t)

@@ -1,5 +1,5 @@
 /**
- * Follows the pages about routes and workers from top to bottom, and compares the output with what they show. The name
+ * Follows the pages about adoption, routes and workers from top to bottom, and compares the output with what they show. The name
  * after `sample=` says what a code block is:
  *
  * - `serve` starts a proxy with an empty store, and `restart` starts one with the store of the last.
@@ -13,8 +13,8 @@ import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { layOutClient } from '../../deploy/release/packages.ts'
 import { FencingClient } from '../../src/client/client.ts'
-import { read } from '../docs/pages.ts'
-import { assertTranscript } from '../docs/transcript.ts'
+import { read, samplesOf } from '../docs/pages.ts'
+import { assertSteps } from '../docs/transcript.ts'
 import { CLI } from '../support/built.ts'
 import { freePort } from '../support/free-port.ts'
 import { startUpstream, temporaryFolder } from '../support/harness.ts'
@@ -60,10 +60,10 @@ async function follow(t: TestContext, page: string, env: NodeJS.ProcessEnv = {})
     await ends(script)
     return script.output
   }
-  const compare = (steps: string) => assertTranscript(`\`\`\`console\n${steps}\`\`\``, outputOf)
+  const compare = (steps: string) => assertSteps(steps, outputOf)
 
   assert.match(text, /^```console sample=steps$/m)
-  for (const [, name = '', block = ''] of text.matchAll(/^```\w+ sample=(\S+)\n(.*?)^```$/gms)) {
+  for (const [name, block] of samplesOf(text)) {
     if (name === 'serve' || name === 'restart') await serve(block, name === 'restart')
     else if (name === 'first') await succeeds(start(block))
     else if (name === 'steps') await compare(block)
@@ -79,6 +79,7 @@ for (const page of [
   'docs/routes/declared-scopes.md',
   'docs/routes/openapi.md',
   'docs/routes/routes.md',
+  'docs/start/adoption.md',
   'docs/workers/client.md',
   'docs/workers/job-queues.md',
   'docs/workers/leases.md',

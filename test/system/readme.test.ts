@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { test, type TestContext } from 'node:test'
-import { shows } from '../docs/excerpt.ts'
 import { captures, read } from '../docs/pages.ts'
 import { freePort } from '../support/free-port.ts'
 import { portOf, temporaryFolder, until } from '../support/harness.ts'
@@ -11,10 +10,6 @@ import { portOf, temporaryFolder, until } from '../support/harness.ts'
 const shellBlocks = (page: string) => captures(read(page), /^```sh\n(.*?)\n```$/gms)
 
 const [, START = '', WRITES = ''] = shellBlocks('README.md')
-const sample = (name: string) =>
-  captures(read('README.md'), new RegExp(`^\`{3}\\w+ sample=${name}\\n(.*?)\\n\`{3}$`, 'gms'))
-    .join()
-    .replaceAll(/^(\$ )?fencing-proxy/gm, '$1dist/cli.js')
 const [LEASE = ''] = shellBlocks('docs/workers/leases.md')
 
 /** The API for those who have none at hand. */
@@ -78,29 +73,8 @@ test('the first commands work: npm start in front of an API, and the two writes'
   assert.match(await ask(late, port), /^HTTP\/1\.1 409 [^]*Fencing-Result: stale[^]*a newer owner/i)
 })
 
-test('with --declare and --observe, status leads from a write without a token to enforcing', async (t) => {
-  const { port, folder } = await start(t, sample('declare'))
-  const steps = sample('observe').split(/^\$ /m).slice(1)
-  assert.equal(steps.length, 4)
-  for (const step of steps) {
-    const [command = '', ...shown] = step.trimEnd().split('\n')
-    const { stdout } = spawnSync('bash', ['-c', command.replace('8080', String(port))], {
-      encoding: 'utf8',
-      env: { ...process.env, FENCING_PROXY_DATA: folder },
-    })
-    assert.ok(shows(stdout, shown.length > 0 ? shown : ['ok']), `${command} printed:\n${stdout}`)
-  }
-})
-
-test('with --declare, a worker with its own tokens is fenced by the name that it sends', async (t) => {
-  const { port } = await start(t, sample('declare').replace(/ --leases| --observe/g, ''))
-  const write = sample('own-token')
-  assert.match(await ask(write, port), /^HTTP\/1\.1 200 /)
-  assert.match(await ask(write.replace('42', '41'), port), /^HTTP\/1\.1 409 /)
-})
-
 test('reload says that a proxy without a file has nothing to read', async (t) => {
-  const { folder } = await start(t, sample('declare'))
+  const { folder } = await start(t, START)
   const { stdout } = spawnSync('dist/cli.js', ['reload', '--data', folder], { encoding: 'utf8' })
   assert.match(
     stdout,

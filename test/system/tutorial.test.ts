@@ -1,7 +1,5 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
-import { writeFile } from 'node:fs/promises'
-import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { stripVTControlCharacters } from 'node:util'
 import { shows } from '../docs/excerpt.ts'
@@ -40,7 +38,6 @@ async function startShell(t: TestContext, env: NodeJS.ProcessEnv) {
   const prompted = () => until(() => output().includes(PROMPT), 'the command ends')
   await prompted()
   return {
-    folder,
     backgroundJobs,
     /** What has appeared since the last `type`. */
     output,
@@ -83,10 +80,6 @@ test("the tutorial's commands print what it shows", { skip }, async (t) => {
   }
 
   for (const [, language, block = ''] of page.matchAll(/^```(\w*)\n(.*?)^```$/gms)) {
-    if (language === 'yaml') {
-      await writeFile(path.join(shell.folder, 'fencing.yaml'), block)
-      continue
-    }
     assert.equal(language, 'console')
     for (const step of block.split(/^\$ /m).slice(1)) {
       const [command = '', ...shown] = step.trimEnd().split('\n')
@@ -94,6 +87,6 @@ test("the tutorial's commands print what it shows", { skip }, async (t) => {
     }
   }
 
-  assert.equal(shell.backgroundJobs().length, 3)
+  assert.equal(shell.backgroundJobs().length, 2)
   await until(() => !shell.backgroundJobs().some(isRunning), 'the API and the proxy have stopped')
 })

@@ -35,13 +35,6 @@ test('a warning', async (t) => {
   await assertShown(it, 'If there is a warning', 0)
 })
 
-test('an observing proxy', async (t) => {
-  const it = await stage(t, {}, { observe: true })
-  await it.repeat(40, 'PUT /jobs/17/state', 42)
-  await it.repeat(2, 'POST /jobs/17/report', undefined, '10.0.0.2')
-  await assertShown(it, 'If the proxy only observes', 1)
-})
-
 test('the reference lists every kind of finding', () => {
   const listed = tableEntries(section('docs/reference/findings.md', 'Kinds')).map(([kind]) => kind)
   assert.deepEqual(listed.toSorted(), Object.keys(KINDS).toSorted())

@@ -7,7 +7,7 @@ import { promisify } from 'node:util'
 import { CronJob } from 'kubernetes-models/batch/v1'
 import { parse } from 'yaml'
 import { SCOPE, startFence, startRun } from '../../run/wrapper.ts'
-import { captures, read } from '../../docs/pages.ts'
+import { captures, read, section } from '../../docs/pages.ts'
 import { CLI } from '../../support/built.ts'
 import { freePort } from '../../support/free-port.ts'
 import { startProxy, temporaryFolder, until } from '../../support/harness.ts'
@@ -42,6 +42,7 @@ const COMMANDS = {
     sample('run', 'README.md').replace('dist/cli.js', CLI).replace('README.md', 'result'),
   ],
   first: () => ['sh', '-c', sample('first')],
+  address: () => ['sh', '-c', sample('address')],
   cron: () => ['sh', '-c', sample('cron').replace(/^([\d*]+ ){5}/, '')],
   wait: () => [
     'fencing-proxy',
@@ -72,6 +73,26 @@ for (const [name, command] of Object.entries(COMMANDS)) {
     )
   })
 }
+
+test('a program gets the host and the port apart, or a login in its URL', { skip }, async (t) => {
+  const { url, upstream } = await startFence(t)
+  const table = section('docs/workers/run.md', 'An address or a login instead of the URL')
+  const [, host, port, login = ''] = captures(table, /`("[^`]+")`/g)
+  const job = await prepareJob(t)
+  for (const target of [`${host}:${port}`, login]) {
+    const script = sample('address')
+      .replace('http://127.0.0.1:8080', url)
+      .replace('"$address/', () => `${target}"/`)
+    await execute('sh', ['-c', script], { ...job, env: { ...job.env, PASSWORD: 'p%40ss' } })
+  }
+  assert.deepEqual(
+    upstream.seen.map(({ headers }) => [headers['fencing-token'], headers.authorization]),
+    [
+      ['1', undefined],
+      ['2', `Basic ${btoa('alice:p@ss')}`],
+    ],
+  )
+})
 
 test('the sample with two APIs writes to each under its own lease', { skip }, async (t) => {
   const [jobs, files] = [await startFence(t), await startFence(t)]

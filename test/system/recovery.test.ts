@@ -1,0 +1,167 @@
+/** Loses the marks of each type of store, follows docs/operate/recovery.md, and sends every earlier token again. */
+import assert from 'node:assert/strict'
+import { rm, symlink, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { leased, release } from '../core/lease/asks.ts'
+import { read, samplesOf } from '../docs/pages.ts'
+import { assertSteps } from '../docs/transcript.ts'
+import { NO_ETCD, startEtcd } from '../stores/etcd/server.ts'
+import { startPostgres, WITHOUT_POSTGRES } from '../stores/postgres/server.ts'
+import { CLI } from '../support/built.ts'
+import { freePort } from '../support/free-port.ts'
+import { request, startUpstream, temporaryFolder, until } from '../support/harness.ts'
+import { lacking } from '../support/needs.ts'
+import { ends, startScript, succeeds, waitFor } from './recipes/script.ts'
+
+const WITHOUT_CURL = lacking(['/usr/bin/curl'], 'curl')
+
+const SAMPLES = new Map(samplesOf(read('docs/operate/recovery.md')))
+
+/** The page's examples write only under the first name. */
+const NAMES = ['maintenance', 'report']
+
+type Source = 'leases' | 'external'
+
+interface Store {
+  readonly settings: object
+  readonly env?: NodeJS.ProcessEnv
+  /** Runs while the proxy is stopped. */
+  lose(): Promise<unknown>
+  /** The sample of step 3, if the store needs one. */
+  readonly repair?: string
+}
+
+type StartStore = (t: TestContext, folder: string) => Promise<Store>
+
+const SHARED = { sessionTtl: '2s' }
+
+const sqlite =
+  (lose: (data: string) => Promise<void>, repair: string): StartStore =>
+  (_, folder) =>
+    Promise.resolve({ settings: {}, lose: () => lose(path.join(folder, 'data')), repair })
+
+const postgres =
+  (sql: string): StartStore =>
+  async (t) => {
+    const server = await startPostgres(t)
+    return {
+      settings: { ...SHARED, type: 'postgres', url: server.url },
+      env: { DATABASE_URL: server.url },
+      lose: () => server.sql(sql),
+      repair: 'postgres',
+    }
+  }
+
+const etcd: StartStore = async (t) => {
+  const cluster = await startEtcd(t)
+  return {
+    settings: { ...SHARED, type: 'etcd', endpoints: cluster.endpoints },
+    lose: () => cluster.ctl('del', '--prefix', '/fencing/'),
+  }
+}
+
+const damage = (data: string) => writeFile(path.join(data, 'fence.db'), 'damaged')
+const removeFile = (data: string) => rm(path.join(data, 'fence.db'))
+const removeFolder = (data: string) => rm(data, { recursive: true })
+
+const CASES: readonly [loss: string, Source, StartStore, skip: string | false][] = [
+  ['a damaged fence.db', 'leases', sqlite(damage, 'sqlite'), false],
+  ['a lost data directory', 'external', sqlite(removeFolder, 'sqlite'), false],
+  ['a lost fence.db with a backup', 'external', sqlite(removeFile, 'restore'), false],
+  ['an empty PostgreSQL', 'leases', postgres('DROP SCHEMA fencing CASCADE'), WITHOUT_POSTGRES],
+  ['a lost table', 'external', postgres('DROP TABLE fencing.marks CASCADE'), WITHOUT_POSTGRES],
+  ['an empty etcd', 'leases', etcd, NO_ETCD],
+  ['an empty etcd', 'external', etcd, NO_ETCD],
+]
+
+/** A folder with the program and its `fencing.yaml`, in which the page's commands run. */
+async function install(t: TestContext, source: Source, startStore: StartStore) {
+  const [folder, port] = [await temporaryFolder(t), await freePort()]
+  const api = await startUpstream(t, ({ res }) => void res.end('ok\n'))
+  const store = await startStore(t, folder)
+  const settings = {
+    listen: `127.0.0.1:${port}`,
+    admin: '127.0.0.1:0',
+    upstream: api.url,
+    routes: [{ path: '/**', declare: NAMES }],
+    leases: source === 'leases',
+    store: store.settings,
+    fence: { settle: '100ms' },
+  }
+  await symlink(CLI, path.join(folder, 'fencing-proxy'))
+  await writeFile(path.join(folder, 'fencing.yaml'), JSON.stringify(settings))
+  const start = (command: string) =>
+    startScript(t, ['bash', '-o', 'pipefail', '-c', command], folder, store.env)
+
+  async function outputOf(command: string): Promise<string> {
+    const script = start(`exec 2>&1; ${command.replaceAll(':8080', `:${port}`)}`)
+    await ends(script)
+    return script.output
+  }
+
+  return {
+    folder,
+    port,
+    api,
+    store,
+    start,
+    async serve() {
+      const proxy = start('exec fencing-proxy serve --config fencing.yaml')
+      await waitFor('the proxy starts', () => proxy.output.includes('"started"'), { proxy })
+      const [, adminPort] = /"admin":"[^"]*:(\d+)/.exec(proxy.output) ?? []
+      const isReady = async () => (await request(Number(adminPort), { path: '/readyz' })).status
+      await until(async () => (await isReady()) === 200, 'the proxy is ready')
+      return proxy
+    },
+    async follow(name: string) {
+      const block = SAMPLES.get(name) ?? assert.fail(`the page has no sample ${name}`)
+      if (block.startsWith('$ ')) await assertSteps(block, outputOf)
+      else await succeeds(start(block))
+    },
+  }
+}
+
+for (const [loss, source, startStore, skip] of CASES) {
+  test(
+    `after ${loss}, no old token passes (${source})`,
+    { skip: WITHOUT_CURL || skip },
+    async (t) => {
+      const site = await install(t, source, startStore)
+      const write = async (scope: string, token: string) => {
+        const headers = { 'Fencing-Token-Scope': scope, 'Fencing-Token': token }
+        return (await request(site.port, { method: 'PUT', path: `/${scope}`, headers })).status
+      }
+      const oldTokens: [scope: string, token: string][] = []
+      async function takeOver(externalToken: string): Promise<void> {
+        for (const scope of NAMES) {
+          const grant = source === 'leases' ? await leased(site.port, { scope }) : undefined
+          const token = grant?.token ?? externalToken
+          assert.equal(await write(scope, token), 200)
+          if (grant) await release(site.port, grant.lease)
+          oldTokens.push([scope, token])
+          if (scope === NAMES[0]) await writeFile(path.join(site.folder, 'old-token'), token)
+        }
+      }
+
+      const proxy = await site.serve()
+      await takeOver('42')
+      if (site.store.repair === 'restore')
+        await succeeds(site.start('fencing-proxy backup fence-backup.db'))
+      await takeOver('43')
+      proxy.signal('SIGTERM')
+      await succeeds(proxy)
+      await site.store.lose()
+
+      if (site.store.repair !== undefined) await site.follow(site.store.repair)
+      await site.follow('resume')
+      await site.serve()
+      await site.follow(source)
+
+      const forwarded = site.api.seen.length
+      for (const [scope, token] of oldTokens)
+        assert.equal(await write(scope, token), source === 'leases' ? 403 : 409, token)
+      assert.equal(site.api.seen.length, forwarded)
+    },
+  )
+}
