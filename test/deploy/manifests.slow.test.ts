@@ -76,6 +76,21 @@ test('the manual shows the annotations of the Deployment with three replicas', (
   assert.deepEqual(blocks.map(ours).find(Boolean), ours(read('annotated-deployment.yaml')))
 })
 
+test("the README's annotations give that Deployment a fence by name", () => {
+  const [, annotations = ''] =
+    /^```yaml\n(.*?)^```$/ms.exec(readFileSync('README.md', 'utf8')) ?? []
+  const text = read('annotated-deployment.yaml').replace(
+    /(?<= annotations:\n)(?: {8}.*\n)+/,
+    annotations.replace(/^(?=.)/gm, ' '.repeat(8)),
+  )
+  const flags = { image: `fencing-proxy:${version()}`, kubernetesVersion: '1.36' }
+  const { output } = runInject(text, flags)
+  assert.match(output, /- --declare\n +- backup\n/)
+  assert.deepEqual(runInjectCheck(output, flags).messages, [
+    '1 Pod or template is fenced, and no way around the fence was found',
+  ])
+})
+
 test('the commands of the documents name the container that the StatefulSet has', () => {
   const pod = at(ofKind(readObjects(read('statefulset.yaml')), 'StatefulSet'), 'spec.template.spec')
   const { initContainers } = pod as { initContainers: readonly { name: string }[] }

@@ -9,7 +9,8 @@ import { portOf, temporaryFolder, until } from '../support/harness.ts'
 
 const shellBlocks = (page: string) => captures(read(page), /^```sh\n(.*?)\n```$/gms)
 
-const [, START = '', WRITES = ''] = shellBlocks('README.md')
+const [START = '', , WRITES = ''] = shellBlocks('README.md')
+const [RUN = ''] = captures(read('README.md'), /^```sh sample=run\n(.*?)\n```$/gms)
 const [LEASE = ''] = shellBlocks('docs/workers/leases.md')
 
 /** The API for those who have none at hand. */
@@ -82,8 +83,17 @@ test('reload says that a proxy without a file has nothing to read', async (t) =>
   )
 })
 
-test('with --leases the proxy grants the lease that the manual asks for', async (t) => {
+test('with --leases, run fences an unchanged program', async (t) => {
   const { port } = await start(t, `${START} --leases`)
+  const command = `${RUN.replace('8080', String(port))} -s -i`
+  const { stdout, status } = spawnSync('bash', ['-c', command], { encoding: 'utf8' })
+  assert.match(stdout, /^HTTP\/1\.1 200 [^]*Fencing-Result: accepted/m)
+  assert.equal(status, 0)
+})
+
+test('with --leases the proxy grants the lease that the manual asks for', async (t) => {
+  const byPath = START.replace(/--declare \S+/, "--scope '/jobs/{job:int}/**'")
+  const { port } = await start(t, `${byPath} --leases`)
   const response = await ask(LEASE, port)
   assert.match(
     response,

@@ -20,10 +20,12 @@ const GUNICORN = '/usr/bin/gunicorn'
 const DJANGO = '/usr/lib/python3/dist-packages/django'
 const execute = promisify(execFile)
 
-function sample(name: string, page = 'docs/workers/run.md'): string {
+function sample(name: string): string {
   return (
-    captures(read(page), new RegExp(`^\`\`\`\\w+ sample=${name}\\n(.*?)^\`\`\`$`, 'gms'))[0] ??
-    assert.fail(name)
+    captures(
+      read('docs/workers/run.md'),
+      new RegExp(`^\`\`\`\\w+ sample=${name}\\n(.*?)^\`\`\`$`, 'gms'),
+    )[0] ?? assert.fail(name)
   )
 }
 
@@ -36,11 +38,6 @@ async function prepareJob(t: TestContext) {
 }
 
 const COMMANDS = {
-  README: () => [
-    'sh',
-    '-c',
-    sample('run', 'README.md').replace('dist/cli.js', CLI).replace('README.md', 'result'),
-  ],
   first: () => ['sh', '-c', sample('first')],
   address: () => ['sh', '-c', sample('address')],
   cron: () => ['sh', '-c', sample('cron').replace(/^([\d*]+ ){5}/, '')],
