@@ -9,11 +9,10 @@ export interface Cost {
   /** The CPU time of proxies and store together, in each round. */
   readonly roundsUs: readonly number[]
   readonly transactions: number
-  readonly bytes: number
   /** How many operations failed in all. */
   readonly failed: number
-  /** How many operations it took to become steady. Undefined if it never did. */
-  readonly warmUp: number | undefined
+  /** False if it was still getting cheaper when the warm-up ended. */
+  readonly isSteady: boolean
 }
 
 /** In one round, each fleet takes a turn for every three of its replicas. */
@@ -41,7 +40,7 @@ export async function measure(
   effort: Effort,
 ): Promise<Map<string, Cost>> {
   const loads = [...fleets].map(([name, fleet]): Load => {
-    return { name, fleet, done: 0, failed: 0, windows: [], warmUp: undefined }
+    return { name, fleet, done: 0, failed: 0, windows: [], isSteady: false }
   })
   /** Returns the cost of each operation in these rounds. */
   async function runRounds(rounds: number) {
@@ -59,16 +58,19 @@ export async function measure(
     return Promise.all(meters.map(async ({ load, meter }) => ({ load, cost: await meter.read() })))
   }
 
-  const isWarming = () => loads.some(({ warmUp }) => warmUp === undefined)
+  const isWarming = () => loads.some(({ isSteady }) => !isSteady)
   for (let window = 0; window < effort.maxWindows && isWarming(); window++) {
     for (const { load, cost } of await runRounds(effort.window)) {
       load.windows.push(cost.proxiesUs)
-      if (isSteady(load.windows)) load.warmUp ??= load.done
+      load.isSteady ||= hasStoppedFalling(load.windows)
     }
   }
   const results = await runRounds(effort.measured)
   return new Map(
-    results.map(({ load: { name, failed, warmUp }, cost }) => [name, { ...cost, failed, warmUp }]),
+    results.map(({ load: { name, failed, isSteady }, cost }) => [
+      name,
+      { ...cost, failed, isSteady },
+    ]),
   )
 }
 
@@ -79,10 +81,10 @@ interface Load {
   readonly windows: number[]
   done: number
   failed: number
-  warmUp: number | undefined
+  isSteady: boolean
 }
 
-function isSteady(windows: readonly number[]): boolean {
+function hasStoppedFalling(windows: readonly number[]): boolean {
   const least = Math.min(...windows.slice(0, -2))
   return windows.slice(-2).every((cost) => cost > least * (1 - STEADY))
 }
@@ -91,7 +93,7 @@ function isSteady(windows: readonly number[]): boolean {
 async function startMeter(load: Load) {
   const { store, pids } = load.fleet
   const progress = () => ({ done: load.done, proxiesUs: cpuUs(pids), storeUs: cpuUs([store.pid]) })
-  const before = { ...(await store.counters()), ...progress() }
+  const before = { transactions: await store.transactions(), ...progress() }
   const roundsUs: number[] = []
   let last: ReturnType<typeof progress> = before
   return {
@@ -102,7 +104,7 @@ async function startMeter(load: Load) {
       last = now
     },
     async read() {
-      const after = { ...last, ...(await store.counters()) }
+      const after = { ...last, transactions: await store.transactions() }
       const each = (key: keyof typeof after) =>
         (after[key] - before[key]) / (after.done - before.done)
       return {
@@ -110,7 +112,6 @@ async function startMeter(load: Load) {
         storeUs: each('storeUs'),
         roundsUs,
         transactions: each('transactions'),
-        bytes: each('bytes'),
       }
     },
   }

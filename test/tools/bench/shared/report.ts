@@ -142,16 +142,14 @@ function details(costs: StoreCosts, isShown: (fleet: string) => boolean): string
   const rows = KINDS.flatMap((kind) =>
     [...costs[kind]]
       .filter(([fleet]) => isShown(fleet))
-      .map(([fleet, { proxiesUs, storeUs, transactions, bytes, warmUp }]) => [
-        `${WORK[kind]}, ${FLEETS[fleet] ?? fleet}`,
+      .map(([fleet, { proxiesUs, storeUs, transactions, isSteady }]) => [
+        `${WORK[kind]}, ${FLEETS[fleet] ?? fleet}${isSteady ? '' : ' (not steady)'}`,
         number(proxiesUs, 0),
         number(storeUs, 0),
         number(transactions, 3),
-        number(bytes, 0),
-        warmUp === undefined ? 'not steady' : number(warmUp, 0),
       ]),
   )
-  return table(['', 'proxies, µs', 'store, µs', 'transactions', 'log bytes', 'warm-up'], rows)
+  return table(['', 'proxies, µs', 'store, µs', 'transactions'], rows)
 }
 
 function sizes(growths: readonly Growth[]): string {
@@ -169,9 +167,9 @@ function method({ scopes, finished, write, job, growth }: Plan): string {
 - Owners' writes and takeovers go to ${number(scopes, 0)} scopes, with external tokens. Each job has a new scope.
 - The baseline makes one prepared, conditional upsert for each write. A newer owner does not wait for older writes in flight.
 - Each row has its own store server, which is a single node and syncs to disk. A store begins with ${number(finished, 0)} finished scopes, or ten times as many. All processes share the cores, and the proxies run on Node.js ${process.versions.node}.
-- The rows take turns of ${number(job.turn, 0)} jobs or ${number(write.turn, 0)} writes, and ten replicas take three times as many. They warm up until, for two periods in a row, each is less than ${STEADY * 100} % cheaper than in its best earlier period. For jobs, a period is ${job.window} turns. The last column counts these operations.
+- The rows take turns of ${number(job.turn, 0)} jobs or ${number(write.turn, 0)} writes, and ten replicas take three times as many. They warm up until, for two periods in a row, each is less than ${STEADY * 100} % cheaper than in its best earlier period. For jobs, a period is ${job.window} turns.
 - Then jobs are measured for ${job.measured} turns. Session renewals and deferred work between the turns count too.
-- Transactions are those that write. Log bytes are those of the store's write-ahead log.
+- Transactions are those that write.
 - For the store size, ${growth.replicas} replicas run ${growth.jobsPerSecond} jobs per second with \`leases.pruneAfter: ${PRUNE_AFTER}\`. Every ${SAMPLE_SECONDS} s, a plain \`VACUUM\` or an etcd compaction precedes the sample.
 `
 }

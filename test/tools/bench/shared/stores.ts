@@ -16,8 +16,8 @@ export interface StoreServer {
   readonly name: string
   readonly pid: number
   readonly settings: SharedStore
-  /** Its transactions that have written, and the bytes of its write-ahead log. */
-  counters(): Promise<{ transactions: number; bytes: number }>
+  /** Counts its transactions that have written. */
+  transactions(): Promise<number>
   /** The size after the server's own routine maintenance. */
   size(): Promise<{ marks: number; bytes: number }>
 }
@@ -36,10 +36,7 @@ export async function postgres(t: Lifetime, finished: number) {
     name: `PostgreSQL ${String(about?.['version'])}`,
     pid: parseInt(readFileSync(`${server.folder}/postmaster.pid`, 'latin1')),
     settings: { type: 'postgres', url: server.url, schema: 'fence' },
-    counters: async () => ({
-      transactions: await number('txid_snapshot_xmax(txid_current_snapshot())'),
-      bytes: await number("pg_current_wal_lsn() - '0/0'"),
-    }),
+    transactions: () => number('txid_snapshot_xmax(txid_current_snapshot())'),
     async size() {
       await server.sql('VACUUM fence.marks, fence.presences, fence.leases, fence.sessions')
       return {
@@ -68,9 +65,9 @@ export async function etcd(t: Lifetime, finished: number): Promise<StoreServer> 
     )
     await connection.txn({ success: inGroups(puts) }, 30_000)
   }
-  const metrics = async (...names: string[]) => {
+  const metric = async (name: string) => {
     const text = await (await fetch(`${member.endpoint}/metrics`)).text()
-    return names.map((name) => Number(new RegExp(`^etcd_${name} (.*)`, 'm').exec(text)?.[1]))
+    return Number(new RegExp(`^etcd_${name} (.*)`, 'm').exec(text)?.[1])
   }
   const versions = (await (await fetch(`${member.endpoint}/version`)).json()) as {
     etcdserver: string
@@ -79,21 +76,14 @@ export async function etcd(t: Lifetime, finished: number): Promise<StoreServer> 
     name: `etcd ${versions.etcdserver}`,
     pid: member.pid,
     settings: { type: 'etcd', ...settings },
-    async counters() {
-      const [transactions = NaN, bytes = NaN] = await metrics(
-        'server_proposals_committed_total',
-        'disk_wal_write_bytes_total',
-      )
-      return { transactions, bytes }
-    },
+    transactions: () => metric('server_proposals_committed_total'),
     async size() {
       await cluster.ctl('compact', '--physical', String(await cluster.revision()))
       const { count = 0 } = JSON.parse(
         await cluster.ctl('get', '--prefix', marks, '--limit=1', '-w', 'json'),
       ) as { count?: number }
       // The quota applies to this size.
-      const [bytes = NaN] = await metrics('mvcc_db_total_size_in_bytes')
-      return { marks: count, bytes }
+      return { marks: count, bytes: await metric('mvcc_db_total_size_in_bytes') }
     },
   }
 }
