@@ -49,7 +49,7 @@ const BUFFER_SIZE = 16_384
 const BUFFER_MS = 100
 
 /** How many bytes are kept in memory while nobody reads stdout. */
-export const MAX_UNREAD = 16 * 1024 * 1024
+const MAX_UNREAD = 16 * 1024 * 1024
 
 /**
  * A log on stdout that does not block the event loop. It buffers about 16 KiB for at most 100 ms,

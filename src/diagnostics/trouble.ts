@@ -17,5 +17,5 @@ export interface Trouble {
   readonly text: string
 }
 
-/** A delay that lasts this long needs action. */
+/** A delay that lasts this long needs action. A restart or a busy machine can cause a shorter one. */
 export const LASTING_MS = 10_000

@@ -170,7 +170,7 @@ function shortened(name: string): string {
 }
 
 /** No real chain of proxies is longer. */
-export const MAX_HOPS = 32
+const MAX_HOPS = 32
 
 /** The addresses in a forwarding header, last hop first. An item without an address is `undefined`. */
 function chainIn(

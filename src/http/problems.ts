@@ -402,7 +402,7 @@ export function fencingHeaders(
  * A list in a response ends with the item that reaches this length. By default, nginx turns a response
  * with more than 4 KB of headers into a 502, although the write was applied.
  */
-export const MAX_LIST_LENGTH = 2048
+const MAX_LIST_LENGTH = 2048
 
 /** Several scopes as a header value. Items that would begin after `maxLength` are left out. */
 export function encodeScopes(scopes: readonly string[], maxLength = Infinity): string {

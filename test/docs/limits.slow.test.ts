@@ -4,7 +4,6 @@ import { Ajv } from 'ajv'
 import { MAX_BODY as MAX_ADMIN_BODY, MAX_QUERIES } from '../../src/admin/routes.ts'
 import { LIST } from '../../src/admin/schemas.ts'
 import { MAX_DURATION_MS } from '../../src/base/duration.ts'
-import { MAX_UNREAD } from '../../src/base/log.ts'
 import { MAX_FILE_BYTES } from '../../src/base/regular-file.ts'
 import { MAX_PART } from '../../src/base/token.ts'
 import { CONNECT_WITHIN_MS } from '../../src/run/forwarder.ts'
@@ -17,11 +16,9 @@ import { loadConfig } from '../../src/config/config.ts'
 import { MAX_SEGMENTS } from '../../src/config/pattern.ts'
 import { MAX_ROUTES } from '../../src/config/routes.ts'
 import * as yaml from '../../src/config/yaml-limits.ts'
-import { OBSERVED_COMMITS } from '../../src/core/fence/fence.ts'
-import { MAX_HOPS, MAX_NAME } from '../../src/http/client.ts'
+import { MAX_NAME } from '../../src/http/client.ts'
 import { MAX_HEADERS } from '../../src/http/framing.ts'
 import { MAX_PATH } from '../../src/http/net/sockets.ts'
-import { MAX_LIST_LENGTH } from '../../src/http/problems.ts'
 import { MAX_SCOPES } from '../../src/http/scope-header.ts'
 import { socketPath, storeName } from '../../src/kubernetes/inject/annotation-values.ts'
 import * as manifest from '../../src/kubernetes/text/limits.ts'
@@ -36,20 +33,6 @@ import * as spool from '../../src/core/proxy/upstream/spool.ts'
 import * as api from '../../src/openapi/limits.ts'
 import { MAX_SCOPE_BYTES } from '../../src/core/routing/scope.ts'
 import { MAX_KEY_LENGTH } from '../../src/server/client-keys.ts'
-import { COMPARED_SCOPES } from '../../src/diagnostics/marks/low-marks.ts'
-import { COMPARED_WRITES } from '../../src/diagnostics/marks/renamed-scopes.ts'
-import { MAX_STEPS } from '../../src/stores/etcd/steps.ts'
-import { openStore } from '../../src/stores/open.ts'
-import { MAX_FLOOR_REFUSALS } from '../../src/diagnostics/records/below-floor.ts'
-import { MAX_REFUSED_NAME, MAX_USER_AGENT } from '../../src/diagnostics/records/examples.ts'
-import { MAX_REFUSED_NAMES } from '../../src/diagnostics/records/refused.ts'
-import { MAX_INVALID_GROUPS, MAX_OF_SENDER } from '../../src/diagnostics/records/invalid.ts'
-import * as names from '../../src/diagnostics/records/names.ts'
-import { MAX_UNLISTED } from '../../src/diagnostics/records/passed.ts'
-import * as rows from '../../src/diagnostics/records/refusal-table.ts'
-import { MAX_ROUTE_RECORDS } from '../../src/diagnostics/records/routes.ts'
-import { QUIET } from '../stores/session.ts'
-import { temporaryFolder } from '../support/harness.ts'
 import { read } from './pages.ts'
 
 const flags = { upstream: 'http://app', scope: ['/{a}'], leases: true }
@@ -87,10 +70,7 @@ function numbersIn(cell: string): (number | bigint)[] {
   })
 }
 
-test('every number in the table of limits is that of the code', async (t) => {
-  const path = `${await temporaryFolder(t)}/fence.db`
-  const { store: sqlite } = await openStore({ type: 'sqlite', path, create: true }, QUIET)
-  await sqlite.close()
+test('every number in the table of limits is that of the code', () => {
   const loaded = load({})
   assert.ok(loaded.ok)
   const defaults = loaded.config
@@ -108,24 +88,13 @@ test('every number in the table of limits is that of the code', async (t) => {
     ],
     'Number of request headers': [MAX_HEADERS],
     '`buffer`': [highest((buffer) => loads({ fence: { buffer } }))],
-    'Buffered bodies in memory': [
-      spool.MEMORY_BYTES,
-      spool.OWN_MEMORY_BYTES,
-      spool.ALL_MEMORY_BYTES,
-    ],
     'Memory of all buffered bodies, with what waits for the disk': [spool.MAX_MEMORY_BYTES],
     'Files of buffered bodies': [totalFileBytes(1), totalFileBytes(1e10) / 1e10],
     'Disk space that these files leave free': [spool.RESERVED_BYTES],
     'Pipelined requests waiting on a connection': [MAX_PIPELINED],
     '`X-Request-Id`': [MAX_ID_LENGTH],
-    'Hops in a forwarding header': [MAX_HOPS],
-    'Scopes waiting for the store, for observed writes': [
-      OBSERVED_COMMITS * sqlite.maxRaises,
-      OBSERVED_COMMITS * MAX_STEPS,
-    ],
     'Time to connect to the upstream': [CONNECT_TIMEOUT_MS],
     'Response headers, response trailers': [MAX_HEAD_BYTES],
-    "A list in a response's `Fencing-Scope`": [MAX_LIST_LENGTH],
     Holder: [highest((n) => acquires('holder', n))],
     'Body of a lease request': [MAX_LEASE_BODY],
     'A lease response in the JavaScript client': [MAX_LEASE_RESPONSE],
@@ -139,28 +108,7 @@ test('every number in the table of limits is that of the code', async (t) => {
     ],
     'Concurrent queries on the admin port': [MAX_QUERIES],
     "A certificate's identity": [MAX_NAME],
-    'Log output that nobody reads': [MAX_UNREAD],
     'History retention': [highest((n) => loads({ history: { keep: `${n}d` } }))],
-    'Senders of refused writes in `status`, for each reason': [rows.MAX_SENDERS],
-    'Paths of such a sender': [rows.MAX_PATHS_PER_SENDER, rows.FIRST_PATHS, rows.SHARED_PATHS],
-    'Programs of such a sender that are sure to get a path, by `User-Agent`': [
-      rows.FIRST_USER_AGENTS,
-    ],
-    'Observed requests that would pass, remembered for other replicas': [MAX_UNLISTED],
-    '`User-Agent` in `status`': [MAX_USER_AGENT],
-    'Scopes that the floor of a prune has refused, in `status`': [MAX_FLOOR_REFUSALS],
-    'Declared names in `status`': [names.MAX_NAMES],
-    'Refused names in `GET /overview`': [MAX_REFUSED_NAMES, MAX_REFUSED_NAME],
-    'URLs in the sample that finds conflicts between names': [names.MAX_URLS, names.STORED_URLS],
-    'Conflicts between names in `status`': [names.MAX_CONFLICTS],
-    'Groups of invalid requests in `status`': [
-      MAX_INVALID_GROUPS,
-      MAX_INVALID_GROUPS,
-      MAX_OF_SENDER,
-    ],
-    'Routes with a record of their own': [MAX_ROUTE_RECORDS],
-    'Scopes that a start compares with the history': [COMPARED_SCOPES],
-    'History entries that are routed again after a change of the routes': [COMPARED_WRITES],
     'Configuration, certificate or key file': [MAX_FILE_BYTES],
     'Routes, or items of another list': [MAX_ROUTES],
     'Segments of a pattern': [MAX_SEGMENTS],

@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Failure } from '../../diagnostics/findings/topics/sources.ts'
 
+/** A failed check is repeated this often, so that its duration is known when somebody asks for the status. */
 const LOOK_AGAIN_MS = 3_000
 
 /**

@@ -64,7 +64,7 @@ export interface FenceEvents {
 const ADMITTED: Decision = { verdict: 'admitted' }
 
 /** Observed writes add no scope while this many commits' worth of scopes wait for the store. */
-export const OBSERVED_COMMITS = 2
+const OBSERVED_COMMITS = 2
 
 export class Fence implements PeerHooks {
   readonly #replica: Replica

@@ -14,10 +14,13 @@ export interface CountedWrite extends RecentWrite {
   readonly isPartial?: true
 }
 
-/** An owner counts as writing for this long after its last write. */
+/** An owner counts as writing for this long after its last write, because a job may compute between its writes. */
 const OWNER_WRITES_MS = 10 * 60_000
 
-/** So many stale writes may follow an owner's write, before their token has met a second one. */
+/**
+ * So many stale writes may follow an owner's write, before their token has met a second one. A former owner that wakes
+ * up can send a burst of them. While no write to the route works, this applies to all of its scopes together.
+ */
 const MAX_FIRST_RETRIES = 100
 
 /** One list for each route, in the order of time. */

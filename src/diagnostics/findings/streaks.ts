@@ -3,7 +3,10 @@ import { maxBy, sumBy } from '../../base/lists.ts'
 import type { Streak } from '../records/types.ts'
 import { isoTime, latest, routeRecords, type Recorded } from './evidence.ts'
 
+/** Fewer refusals in a row may be one job's retries, or an operator's trial. */
 export const REFUSALS_IN_A_ROW = 10
+
+/** Fewer than for refusals, because a 5xx is seldom the fault of one client. One or two may be chance. */
 export const FAILURES_IN_A_ROW = 3
 
 /** Clients that are told to try again do so within this time. */

@@ -148,16 +148,21 @@ export class Tally {
   }
 }
 
+/**
+ * Equal events in one minute of the clock share an entry, so that a busy owner costs one row a minute. Events are equal if
+ * they have the same type, route, scope, token, holder, result and sender. The sender of an accepted write does not count.
+ */
 const MINUTE_MS = 60_000
+
 const WINDOW_MS = 10_000
 
-/** The limit of new entries per event type in ten seconds. */
+/** The limit of new entries per event type in `WINDOW_MS`. So a flood of one type cannot displace the others. */
 export const MAX_PER_EVENT = 500
-/** The limit of new entries per event type and scope in a minute. */
+/** The limit of new entries per event type and scope in a minute. So one scope cannot use up `MAX_PER_EVENT`. */
 export const MAX_PER_SCOPE = 60
-/** Further unmatched paths in a minute share one entry. */
+/** Further unmatched paths in a minute share one entry, because a scanner tries thousands. */
 const MAX_PATHS = 20
-/** The queue limit while the disk fails. */
+/** The queue limit while the disk fails, which bounds the memory. Further events are only counted. */
 export const MAX_WAITING = 5000
 
 /** How many are written at a time. */

@@ -46,7 +46,7 @@ interface Used extends Expected {
 /** Such an entry follows a change of the mark. */
 const OF_CHANGES = OF_MARKS.filter((event) => event !== 'write')
 
-/** With a shared store, each `status` reads this many marks. */
+/** With a shared store, each `status` reads this many marks. They are the last that this replica has set, which a restore loses first. */
 const SAMPLED_SCOPES = 20
 
 const RECOVERY = '"fencing-proxy status" has the steps that lock old owners out'

@@ -20,7 +20,10 @@ export const OF_MARKS = [
   'reset_by_hand',
 ] as const
 
-/** How many scopes are compared at a time. */
+/**
+ * How many scopes are compared at a time. A start compares only the most recently used, because a loss shows there first.
+ * After a loss, the older ones follow when these are protected.
+ */
 export const COMPARED_SCOPES = 200
 
 /** How many entries are read at a time. */

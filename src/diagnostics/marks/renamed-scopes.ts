@@ -58,8 +58,11 @@ interface Affected extends Rename {
   readonly until: number
 }
 
-/** How many of the newest writes are routed again. */
-export const COMPARED_WRITES = 10_000
+/**
+ * How many of the newest writes are routed again, which takes time on the event loop. A rename of scopes that only older
+ * writes have used is not reported.
+ */
+const COMPARED_WRITES = 10_000
 
 /** The methods reject if the store or the history fails. */
 export class RenameCheck {

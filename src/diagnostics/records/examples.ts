@@ -22,6 +22,7 @@ export type Describe<Write> = (
   write: Write,
 ) => Omit<Sender, 'requestId' | 'traceId'> & Pick<Example, 'proxy'>
 
+/** The client chooses these texts, so they are shortened to bound the size of the records. */
 export const MAX_USER_AGENT = 120
 
 const MAX_PATH = 300

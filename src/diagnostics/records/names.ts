@@ -5,7 +5,7 @@ import { ownCopy } from '../../base/text.ts'
 import { readablePath } from '../../http/target.ts'
 import { LISTED_MS, type Change, type Conflict, type NameRecord, type NameUse } from './types.ts'
 
-/** The writes under further names are only counted. */
+/** A pattern allows any number of names. The writes under further ones are only counted, so their failures can go unseen. */
 export const MAX_NAMES = 100
 
 /** When the sample has this many URLs, half of them are dropped. */
@@ -14,6 +14,7 @@ export const MAX_URLS = 4_000
 /** How many of them are stored, and sent to other replicas. */
 export const STORED_URLS = 500
 
+/** Only the newest are kept. A few examples show which names to merge. */
 export const MAX_CONFLICTS = 20
 
 const MAX_PATH = 200

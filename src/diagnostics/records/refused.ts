@@ -10,6 +10,7 @@ import { STALE, type Records, type RefusedPeriod, type RefusedRecord } from './t
 /** A refusal may be counted for this much longer than 26 hours. */
 const PERIOD_MS = 5 * 60_000
 
+/** They appear in the first line of `status`, which must stay short. */
 export const MAX_REFUSED_NAMES = 5
 
 export type RefusedKind = 'writes' | 'leases'

@@ -49,7 +49,7 @@ export type InvalidRequest = Omit<InvalidGroup, 'count' | 'until'>
  */
 export type Disposition = 'fenced' | 'refused' | 'observed' | 'passed'
 
-/** A route is judged by this many writes. */
+/** A route is judged by this many writes: enough that a handful of failures is not most of them. */
 export const RECENT_WRITES = 30
 
 /** The API has answered below 400. */
@@ -76,7 +76,7 @@ export const NO_ROUTE = 'none'
 /** The label of removed routes, and of those that have found no room. */
 export const OTHER_ROUTES = 'others'
 
-/** So many handshakes must fail on their certificates to be a warning. */
+/** So many handshakes must fail on their certificates to be a warning. Scanners and trials cause a few. */
 export const FAILED_HANDSHAKES = 10
 
 /** OpenSSL's code for a client that has sent no certificate. */

@@ -9,7 +9,7 @@ export const MEMORY_BYTES = 1024 ** 2
 export const ALL_MEMORY_BYTES = 32 * 1024 ** 2
 
 /** A body may always have this much memory, as each connection does. So short ones never depend on the disk. */
-export const OWN_MEMORY_BYTES = 64 * 1024
+const OWN_MEMORY_BYTES = 64 * 1024
 
 /** Chunks stay in memory while they wait for the disk. Past this total, a body that needs the disk is refused. */
 export const MAX_MEMORY_BYTES = 128 * 1024 ** 2
