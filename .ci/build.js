@@ -9,12 +9,13 @@
  * largest dependencies are bundled, as they are in `dist/`. All else is compiled file by file, without a type check.
  * Source maps are separate files, so that only a process that asks for them reads them.
  */
+import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync, realpathSync, statSync, utimesSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { install, npm } from './install.js'
+import { install } from './install.js'
 import { changeTimes, compiledPath, isInProcess } from './files.js'
 
 /** `npm run build` touches this file. */
@@ -83,7 +84,7 @@ if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
 
 /** Ends the process if the installation or the build fails. */
 export async function buildChanges({ program, tests }) {
-  install({ dev: tests || isProgramStale() })
+  await install({ dev: tests || isProgramStale() })
   if (program && isProgramStale()) buildProgram()
   try {
     if (tests) await buildTests()
@@ -102,9 +103,12 @@ function isProgramStale() {
 }
 
 function buildProgram() {
-  console.error('Compiling …')
+  console.error('Building the program …')
   const began = new Date()
-  npm('run', '--silent', 'build')
+  // Standard output stays free for the program's log.
+  const { status, error } = spawnSync('npm', ['run', '--silent', 'build'], { stdio: [0, 2, 2] })
+  if (error !== undefined) console.error(`npm could not be started: ${error.message}`)
+  if (status !== 0) process.exit(status ?? 1)
   // A file that was saved during the build must count as newer.
   utimesSync(PROGRAM_STAMP, began, began)
 }

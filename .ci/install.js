@@ -1,38 +1,77 @@
 /** Installs the npm dependencies, unless `node_modules` has the packages that the lock file names. */
+import './node-version.cjs'
 import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
+import path from 'node:path'
+import { runWithProgress } from './progress.js'
 
 /** npm records here what it has installed. */
 const INSTALLED = 'node_modules/.package-lock.json'
+const SQLITE = 'node_modules/better-sqlite3'
 
-/** Without `dev`, an installation may lack the development dependencies. Ends the process if npm fails. */
-export function install({ dev }) {
-  checkNodeVersion()
+/** Without `dev`, an installation may lack the development dependencies. Ends the process if a step fails. */
+export async function install({ dev }) {
   if (!matchesLockFile(dev)) {
-    console.error('Installing dependencies (SQLite is compiled, which takes about two minutes) …')
-    npm('ci', '--include=dev', '--no-audit', '--no-fund', '--loglevel=error')
-  } else if (!canLoadSqlite()) {
-    console.error(
-      `Compiling SQLite for Node.js ${process.version}, which takes about two minutes …`,
-    )
-    npm('rebuild', 'better-sqlite3', '--loglevel=error')
+    // Only SQLite needs its install script.
+    const options = ['--include=dev', '--ignore-scripts', '--no-audit', '--no-fund']
+    await npm('Installing dependencies', ['ci', ...options])
   }
+  if (!canLoadSqlite()) await installSqlite()
 }
 
-/** Ends the process if npm fails. Standard output stays free for the program's log. */
-export function npm(...args) {
-  const { status, error } = spawnSync('npm', args, { stdio: [0, 2, 2] })
-  if (error !== undefined) console.error(`npm could not be started: ${error.message}`)
-  if (status !== 0) process.exit(status ?? 1)
-}
-
-function checkNodeVersion() {
-  const [major, minor] = process.versions.node.split('.').map(Number)
-  if (major > 20 || (major === 20 && minor >= 19)) return
-  console.error(
-    `This needs Node.js 20.19 or later, and found ${process.version}. Install a newer version and try again.`,
+/**
+ * Takes the two steps of better-sqlite3's install script, and looks for the tools in between. That script would
+ * compile C for two minutes before it misses a C++ compiler.
+ */
+async function installSqlite() {
+  const download = await runWithProgress(
+    'Looking for a prebuilt SQLite',
+    [process.execPath, '--no-deprecation', path.resolve('node_modules/prebuild-install/bin.js')],
+    { cwd: SQLITE },
   )
+  if (download.ok) return
+  const missing = missingTools()
+  if (missing.length > 0) {
+    fail(`${download.output}
+No prebuilt SQLite could be installed for Node.js ${process.version}, so it must be compiled.
+That needs ${new Intl.ListFormat('en').format(missing)}. Install what is missing, and try again.
+On Debian and Ubuntu: sudo apt-get install python3 make g++`)
+  }
+  await npm('Compiling SQLite, which takes about two minutes', ['run', 'build-release'], {
+    cwd: SQLITE,
+    env: { ...ownHeaders(), ...process.env },
+  })
+}
+
+/** Tries the commands that node-gyp and its Makefile would run. */
+function missingTools() {
+  const { env } = process
+  const pythons = [env.NODE_GYP_FORCE_PYTHON, env.npm_config_python, env.PYTHON]
+  const tools = {
+    'Python 3': [...pythons.filter(Boolean), 'python3', 'python'],
+    make: [env.npm_config_make ?? env.MAKE ?? 'make'],
+    'a C compiler': [env.CC ?? 'cc'],
+    'a C++ compiler': [env.CXX ?? (process.platform === 'linux' ? 'g++' : 'c++')],
+  }
+  // A variable may hold several words, such as "ccache g++".
+  const works = (command) => spawnSync(`${command} --version`, { shell: true }).status === 0
+  return Object.keys(tools).filter((name) => !tools[name].some(works))
+}
+
+/** Most installations of Node have its headers, but node-gyp would download them. */
+function ownHeaders() {
+  const prefix = path.resolve(process.execPath, '../..')
+  return existsSync(`${prefix}/include/node/common.gypi`) ? { npm_config_nodedir: prefix } : {}
+}
+
+async function npm(title, args, options) {
+  const { ok, output } = await runWithProgress(title, ['npm', '--loglevel=error', ...args], options)
+  if (!ok) fail(`${output}\nnpm ${args.join(' ')} has failed. The reason is above.`)
+}
+
+function fail(message) {
+  console.error(message)
   process.exit(1)
 }
 
