@@ -4,6 +4,9 @@
 # check-node.js refuses 24.19 to 24.21.
 ARG NODE_VERSION=24.24.0
 
+# Dependabot reads no ARG, so it updates this unused stage. A test then fails until NODE_VERSION is the same.
+FROM node:24.24.0-trixie AS dependabot
+
 # nft, for the init container of Pods with `steering: redirect`, and the libraries that the base image lacks.
 FROM node:${NODE_VERSION}-trixie AS nft
 # Vulnerability scanners look for packages in this folder.

@@ -33,6 +33,12 @@ test('the image checks the Node.js that it contains, and pins one that passes', 
   assert.equal(runAs(pinned, CHECK).status, 0)
 })
 
+test('NODE_VERSION is the version that Dependabot has set', () => {
+  const dockerfile = readFileSync('Dockerfile', 'utf8')
+  const [, updated] = /^FROM node:([\d.]+)-\w+ AS dependabot$/m.exec(dockerfile) ?? assert.fail()
+  assert.equal(/^ARG NODE_VERSION=(\S+)/m.exec(dockerfile)?.[1], updated)
+})
+
 const skip = !existsSync(DEBHELPER) && 'debhelper is not installed'
 
 test('no Debian package is built with a refused version', { skip }, async (t) => {
