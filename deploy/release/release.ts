@@ -31,7 +31,9 @@ const isInstalled = (program: string) => spawnSync('which', [program]).status ==
 function missingPrerequisites(): string[] {
   const found: string[] = []
   const { status, stdout } = spawnSync('git', ['status', '--short'], { encoding: 'utf8' })
-  if (status !== 0 || stdout !== '') found.push(`commit all changes\n${stdout}`.trimEnd())
+  // Without a repository of its own, git would report on one that the folder lies in.
+  if (status !== 0 || !existsSync('.git')) found.push('use a clone that git can read')
+  else if (stdout !== '') found.push(`commit all changes\n${stdout}`.trimEnd())
   const titles = readFileSync('CHANGELOG.md', 'utf8').match(/^## .*$/gm) ?? []
   if (!titles.some((title) => title.startsWith(`## ${VERSION} `) && /\d{4}-\d\d-\d\d$/.test(title)))
     found.push(`give version ${VERSION} an entry with a date in CHANGELOG.md`)

@@ -4,6 +4,8 @@ import { mkdir } from 'node:fs/promises'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { CACHE } from '../deploy/tools.ts'
+import { whyNoHistory } from './history.ts'
+import { skipReason } from './needs.ts'
 
 /** The commits that were released, oldest first: the three builds of 0.1.0, then 0.2.0 to 0.4.0. */
 export const RELEASES = ['05c7c57', '70fe8ff', '9f8180e', 'c92f462', '85e58d5', '3107613'] as const
@@ -22,13 +24,31 @@ export const LAST_RELEASE: Release = '3107613'
 /** The releases that can share a store with this build. */
 export const REPLICA_RELEASES = RELEASES.filter((release) => release !== '05c7c57')
 
+let missingHistory: string | false | undefined
+
+function historyProblem(): string | false {
+  missingHistory ??= whyNoHistory()
+  return missingHistory && `this needs the project's git history, but ${missingHistory}`
+}
+
+/**
+ * The reason to skip a test that needs an earlier release or the git history, or false.
+ *
+ * @throws under CI=true if the history is missing.
+ */
+export function lackingHistory(): string | false {
+  return skipReason(historyProblem())
+}
+
 /**
  * Returns the path of a release's `dist/cli.js`. The first call builds it from the git history into the cache, while
  * other callers wait. It gets the dependencies of its own lock file, but this checkout's compiled better-sqlite3.
  *
- * @throws if the build fails, or if the history lacks the commit, as that of a shallow clone does.
+ * @throws if the build fails. Also without the history, so that a filled cache hides no test that should be skipped.
  */
 export async function releasedCli(commit: Release): Promise<string> {
+  const problem = historyProblem()
+  if (problem !== false) throw new Error(problem)
   const folder = path.join(CACHE, `release-${commit}-abi${process.versions.modules}`)
   if (!existsSync(path.join(folder, '.built'))) await build(commit, folder)
   return path.join(folder, 'dist/cli.js')

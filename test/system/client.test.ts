@@ -11,7 +11,7 @@ import { captures, read } from '../docs/pages.ts'
 import { startUpstream, temporaryFolder } from '../support/harness.ts'
 import { npmPackages } from '../support/packages.ts'
 import { startProgram } from '../support/program.ts'
-import { RELEASES, releasedCli } from '../support/releases.ts'
+import { lackingHistory, RELEASES, releasedCli } from '../support/releases.ts'
 
 /** The JavaScript client with other programs: Jest, axios and released proxies. */
 
@@ -53,17 +53,21 @@ test('the axios sample writes with the token', async (t) => {
 })
 
 for (const release of RELEASES) {
-  test(`it acquires, waits and writes at a proxy of ${release}`, async (t) => {
-    const upstream = await startUpstream(t)
-    const { port } = await startProgram(t, upstream.url, {
-      cli: await releasedCli(release),
-      settings: { leases: {} },
-    })
-    const client = new FencingClient(`http://127.0.0.1:${port}`)
-    const work = () =>
-      client.withLease({ scope: '/jobs/17', ttl: '1m30s', wait: '1.5m' }, async (lease) => {
-        return (await lease.fetch('/jobs/17', { method: 'PUT' })).text()
+  test(
+    `it acquires, waits and writes at a proxy of ${release}`,
+    { skip: lackingHistory() },
+    async (t) => {
+      const upstream = await startUpstream(t)
+      const { port } = await startProgram(t, upstream.url, {
+        cli: await releasedCli(release),
+        settings: { leases: {} },
       })
-    assert.deepEqual(await Promise.all([work(), work()]), ['done', 'done'])
-  })
+      const client = new FencingClient(`http://127.0.0.1:${port}`)
+      const work = () =>
+        client.withLease({ scope: '/jobs/17', ttl: '1m30s', wait: '1.5m' }, async (lease) => {
+          return (await lease.fetch('/jobs/17', { method: 'PUT' })).text()
+        })
+      assert.deepEqual(await Promise.all([work(), work()]), ['done', 'done'])
+    },
+  )
 }

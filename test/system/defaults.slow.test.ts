@@ -3,8 +3,10 @@ import { describe, test } from 'node:test'
 import { CLI } from '../support/built.ts'
 import { readMetric, temporaryFolder, until, write, type Lifetime } from '../support/harness.ts'
 import { startProgram, type Started } from '../support/program.ts'
-import { releasedCli } from '../support/releases.ts'
+import { lackingHistory, releasedCli } from '../support/releases.ts'
 import { startSlowApi, WITHOUT_SLOW_API } from './slow-api.ts'
+
+const NO_HISTORY = lackingHistory()
 
 /**
  * The built proxy with default settings, in front of nginx and gunicorn. Token 41 sends a write of 20 s, something
@@ -55,12 +57,21 @@ describe('in front of nginx and gunicorn', { concurrency: true, skip: WITHOUT_SL
     assert.deepEqual(await site.takeOver(proxy), IN_ORDER)
   })
 
-  test('control: with the second build of 0.1.0, the older write lands last after a gateway timeout', async (t) => {
-    const site = await deploy(t)
-    const proxy = await site.start(await releasedCli('70fe8ff'))
-    await site.timeOutAtGateway(proxy)
-    assert.deepEqual(await site.takeOver(proxy), ['41 began', '42 began', '42 landed', '41 landed'])
-  })
+  test(
+    'control: with the second build of 0.1.0, the older write lands last after a gateway timeout',
+    { skip: NO_HISTORY },
+    async (t) => {
+      const site = await deploy(t)
+      const proxy = await site.start(await releasedCli('70fe8ff'))
+      await site.timeOutAtGateway(proxy)
+      assert.deepEqual(await site.takeOver(proxy), [
+        '41 began',
+        '42 began',
+        '42 landed',
+        '41 landed',
+      ])
+    },
+  )
 
   test('writes stay in order through kill -9', async (t) => {
     const site = await deploy(t)
@@ -81,14 +92,18 @@ describe('in front of nginx and gunicorn', { concurrency: true, skip: WITHOUT_SL
   })
 
   for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
-    test(`writes stay in order through an upgrade from the second build of 0.1.0, with ${signal} during a write`, async (t) => {
-      const site = await deploy(t)
-      const released = await site.start(await releasedCli('70fe8ff'))
-      await site.beginSlowWrite(released)
-      released.child.kill(signal)
-      await released.ended
-      assert.deepEqual(await site.takeOver(await site.start()), IN_ORDER)
-    })
+    test(
+      `writes stay in order through an upgrade from the second build of 0.1.0, with ${signal} during a write`,
+      { skip: NO_HISTORY },
+      async (t) => {
+        const site = await deploy(t)
+        const released = await site.start(await releasedCli('70fe8ff'))
+        await site.beginSlowWrite(released)
+        released.child.kill(signal)
+        await released.ended
+        assert.deepEqual(await site.takeOver(await site.start()), IN_ORDER)
+      },
+    )
   }
 
   test("the proxy warns when gunicorn's queue makes short writes outlast a configured settle", async (t) => {

@@ -2,14 +2,14 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { test, type TestContext } from 'node:test'
+import { describe, test, type TestContext } from 'node:test'
 import { FencingClient } from '../../../src/client/client.ts'
 import { startIdleRun } from '../../run/wrapper.ts'
 import { CLI } from '../../support/built.ts'
 import { API_ERRORS, respondWithError } from '../../support/forwarded.ts'
 import { startProxy, startUpstream, until, write } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
-import { RELEASES, releasedCli, type Release } from '../../support/releases.ts'
+import { lackingHistory, RELEASES, releasedCli, type Release } from '../../support/releases.ts'
 
 const scope = '/jobs/17'
 
@@ -33,47 +33,49 @@ async function assertNamesHolder(t: TestContext, cli: string, port: number): Pro
 }
 
 for (const release of RELEASES) {
-  const cli = await releasedCli(release)
-  const isEarly = EARLY.includes(release)
+  describe(`beside ${release}`, { skip: lackingHistory() }, async () => {
+    const cli = await releasedCli(release)
+    const isEarly = EARLY.includes(release)
 
-  test(`the client and run get leases from the proxy of ${release}`, async (t) => {
-    const { url } = await startUpstream(t)
-    const { port } = await startProgram(t, url, { cli, settings: { leases: {} } })
-    const statuses: number[] = []
-    const client = new FencingClient(`http://127.0.0.1:${port}`, {
-      async fetch(...args) {
-        const response = await fetch(...args)
-        statuses.push(response.status)
-        return response
-      },
+    test(`the client and run get leases from the proxy of ${release}`, async (t) => {
+      const { url } = await startUpstream(t)
+      const { port } = await startProgram(t, url, { cli, settings: { leases: {} } })
+      const statuses: number[] = []
+      const client = new FencingClient(`http://127.0.0.1:${port}`, {
+        async fetch(...args) {
+          const response = await fetch(...args)
+          statuses.push(response.status)
+          return response
+        },
+      })
+      for (let i = 0; i < 2; i++) await client.withLease({ scope, ttl: '1m' }, () => undefined)
+      assert.deepEqual(statuses, isEarly ? [400, 201, 204, 201, 204] : [201, 204, 201, 204])
+      await assertNamesHolder(t, CLI, port)
     })
-    for (let i = 0; i < 2; i++) await client.withLease({ scope, ttl: '1m' }, () => undefined)
-    assert.deepEqual(statuses, isEarly ? [400, 201, 204, 201, 204] : [201, 204, 201, 204])
-    await assertNamesHolder(t, CLI, port)
-  })
 
-  test(`run tells the API's errors from the refusals of ${release}`, async (t) => {
-    const { url } = await startUpstream(t, respondWithError)
-    const routes = [
-      { path: '/jobs/{job}/observed/*', scope: '/jobs/{job}', mode: 'observe' as const },
-      { path: '/jobs/{job}/**' },
-    ]
-    const { port } = await startProgram(t, url, { cli, settings: { routes } })
-    await write(port, 42)
-    const { run, local } = await startIdleRun(t, `http://127.0.0.1:${port}`, ['--token', '41'])
-    for (const [name, [status, , body]] of Object.entries(API_ERRORS)) {
-      const response = await fetch(`${local.origin}${scope}/observed/${name}`, { method: 'PUT' })
-      assert.equal(response.headers.get('Fencing-Result'), 'stale')
-      assert.deepEqual([response.status, await response.text()], [status, body])
-    }
-    assert.equal(run.stderr, '')
-    await fetch(local.origin + scope, { method: 'PUT' })
-    await run.exits(76)
-  })
+    test(`run tells the API's errors from the refusals of ${release}`, async (t) => {
+      const { url } = await startUpstream(t, respondWithError)
+      const routes = [
+        { path: '/jobs/{job}/observed/*', scope: '/jobs/{job}', mode: 'observe' as const },
+        { path: '/jobs/{job}/**' },
+      ]
+      const { port } = await startProgram(t, url, { cli, settings: { routes } })
+      await write(port, 42)
+      const { run, local } = await startIdleRun(t, `http://127.0.0.1:${port}`, ['--token', '41'])
+      for (const [name, [status, , body]] of Object.entries(API_ERRORS)) {
+        const response = await fetch(`${local.origin}${scope}/observed/${name}`, { method: 'PUT' })
+        assert.equal(response.headers.get('Fencing-Result'), 'stale')
+        assert.deepEqual([response.status, await response.text()], [status, body])
+      }
+      assert.equal(run.stderr, '')
+      await fetch(local.origin + scope, { method: 'PUT' })
+      await run.exits(76)
+    })
 
-  if (isEarly) continue
-  test(`run of ${release} finds the holder in the message of this build`, async (t) => {
-    const { port } = await startProxy(t, (await startUpstream(t)).url, { leases: {} })
-    await assertNamesHolder(t, cli, port)
+    if (isEarly) return
+    test(`run of ${release} finds the holder in the message of this build`, async (t) => {
+      const { port } = await startProxy(t, (await startUpstream(t)).url, { leases: {} })
+      await assertNamesHolder(t, cli, port)
+    })
   })
 }

@@ -12,9 +12,11 @@ import { startPostgres, WITHOUT_POSTGRES } from '../../stores/postgres/server.ts
 import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 import { CLI } from '../../support/built.ts'
-import { REPLICA_RELEASES } from '../../support/releases.ts'
+import { lackingHistory, REPLICA_RELEASES } from '../../support/releases.ts'
 import { isReady } from '../replicas/fleet.ts'
 import { cliAt } from './commits.ts'
+
+const NO_HISTORY = lackingHistory()
 
 const HIGH = '3.9223372036854775806'
 const UNICODE = { path: '/jobs/%C3%A9' }
@@ -120,8 +122,9 @@ const SQLITE = [
 ] as const
 
 for (const [version, commit] of SQLITE) {
-  test(`SQLite ${version} opens whole after a crash of ${commit}`, (t) =>
-    upgrade(t, commit, 'SIGKILL'))
+  test(`SQLite ${version} opens whole after a crash of ${commit}`, { skip: NO_HISTORY }, (t) =>
+    upgrade(t, commit, 'SIGKILL'),
+  )
 }
 
 /** `release` prunes a scope, which gives the store its newest format. This build goes on above the pruned token. */
@@ -144,9 +147,9 @@ async function upgradePruned(t: TestContext, release: string, store?: FileSettin
   await assertLeaseGoesOn(current, grant)
 }
 
-test('SQLite 7 opens whole', (t) => upgradePruned(t, '9f8180e'))
+test('SQLite 7 opens whole', { skip: NO_HISTORY }, (t) => upgradePruned(t, '9f8180e'))
 
-test('etcd', { skip: NO_ETCD }, async (t) => {
+test('etcd', { skip: NO_HISTORY || NO_ETCD }, async (t) => {
   const store = { type: 'etcd', endpoints: (await startEtcd(t)).endpoints } as const
   for (const release of REPLICA_RELEASES) {
     await t.test(`1 of ${release} opens whole`, (t) =>
@@ -156,7 +159,7 @@ test('etcd', { skip: NO_ETCD }, async (t) => {
   await t.test('2 opens whole', (t) => upgradePruned(t, '9f8180e', store))
 })
 
-test('PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t) => {
+test('PostgreSQL', { skip: NO_HISTORY || WITHOUT_POSTGRES }, async (t) => {
   const server = await startPostgres(t)
   const { url } = server
   await t.test('4 opens whole', (t) => upgradePruned(t, '9f8180e', { type: 'postgres', url }))
@@ -201,7 +204,7 @@ test('PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t) => {
 })
 
 for (const release of REPLICA_RELEASES) {
-  test(`a backup of ${release} is restored`, async (t) => {
+  test(`a backup of ${release} is restored`, { skip: NO_HISTORY }, async (t) => {
     const [from, to] = [await siteOf(t), await siteOf(t)]
     const cli = await cliAt(t, release)
     await write((await from.start(cli)).port, HIGH)

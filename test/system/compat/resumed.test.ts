@@ -5,12 +5,14 @@ import { test } from 'node:test'
 import { leased } from '../../core/lease/asks.ts'
 import { RESUME, resultsOf, siteOf, stop } from '../../stores/sqlite/resuming.ts'
 import { runProgram } from '../../support/program.ts'
-import { RELEASES, releasedCli } from '../../support/releases.ts'
+import { lackingHistory, RELEASES, releasedCli } from '../../support/releases.ts'
+
+const NO_HISTORY = lackingHistory()
 
 const WITHOUT_PRUNE: readonly string[] = ['05c7c57', '70fe8ff']
 
 for (const release of RELEASES.filter((each) => WITHOUT_PRUNE.includes(each))) {
-  test(`${release} refuses a resumed store`, async (t) => {
+  test(`${release} refuses a resumed store`, { skip: NO_HISTORY }, async (t) => {
     const [site, cli] = [await siteOf(t), await releasedCli(release)]
     await stop(await site.start())
     await site.succeed(RESUME)
@@ -21,27 +23,31 @@ for (const release of RELEASES.filter((each) => WITHOUT_PRUNE.includes(each))) {
 }
 
 for (const release of RELEASES.filter((each) => !WITHOUT_PRUNE.includes(each))) {
-  test(`${release} honours a resume, also in its restore and reset, and one that was interrupted`, async (t) => {
-    const [site, cli] = [await siteOf(t), await releasedCli(release)]
-    const backup = join(site.folder, 'backup.db')
-    const before = await site.start({}, cli)
-    await resultsOf(before, '41', 17)
-    await site.succeed(['backup', backup], cli)
-    await stop(before)
-    await site.succeed(RESUME)
+  test(
+    `${release} honours a resume, also in its restore and reset, and one that was interrupted`,
+    { skip: NO_HISTORY },
+    async (t) => {
+      const [site, cli] = [await siteOf(t), await releasedCli(release)]
+      const backup = join(site.folder, 'backup.db')
+      const before = await site.start({}, cli)
+      await resultsOf(before, '41', 17)
+      await site.succeed(['backup', backup], cli)
+      await stop(before)
+      await site.succeed(RESUME)
 
-    await site.succeed(['restore', backup], cli)
-    const reset = await site.run(['reset', '/jobs/17', '41', '--yes'], cli)
-    assert.match(reset.stderr, /cannot go below 1\.0/)
-    const external = await site.start({}, cli)
-    assert.deepEqual(await resultsOf(external, '41', 17, 18), ['stale', 'stale'])
-    assert.deepEqual(await resultsOf(external, '1.1', 17, 18), ['accepted', 'accepted'])
-    await stop(external)
-    const leasing = await site.start({ leases: {} }, cli)
-    assert.equal((await leased(leasing.port, { scope: '/jobs/19', wait: '10s' })).number, '1.0')
-    await stop(leasing)
+      await site.succeed(['restore', backup], cli)
+      const reset = await site.run(['reset', '/jobs/17', '41', '--yes'], cli)
+      assert.match(reset.stderr, /cannot go below 1\.0/)
+      const external = await site.start({}, cli)
+      assert.deepEqual(await resultsOf(external, '41', 17, 18), ['stale', 'stale'])
+      assert.deepEqual(await resultsOf(external, '1.1', 17, 18), ['accepted', 'accepted'])
+      await stop(external)
+      const leasing = await site.start({ leases: {} }, cli)
+      assert.equal((await leased(leasing.port, { scope: '/jobs/19', wait: '10s' })).number, '1.0')
+      await stop(leasing)
 
-    await site.interruptResume()
-    assert.deepEqual(await resultsOf(await site.start({}, cli), '1.2', 20), ['unavailable'])
-  })
+      await site.interruptResume()
+      assert.deepEqual(await resultsOf(await site.start({}, cli), '1.2', 20), ['unavailable'])
+    },
+  )
 }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { test, type TestContext } from 'node:test'
+import { describe, test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { parse } from 'yaml'
 import { layOutClient } from '../../../deploy/release/packages.ts'
@@ -13,7 +13,7 @@ import { captures, filesIn, read } from '../../docs/pages.ts'
 import { lookUp } from '../../core/lease/asks.ts'
 import { CLI } from '../../support/built.ts'
 import { startProxy, startUpstream, temporaryFolder } from '../../support/harness.ts'
-import { RELEASES, releasedCli } from '../../support/releases.ts'
+import { lackingHistory, RELEASES, releasedCli } from '../../support/releases.ts'
 import { isInstalled, PATH } from '../recipes/recipe.ts'
 
 /** docs/upgrade/upgrading.md describes their new defaults. */
@@ -79,64 +79,66 @@ async function assertWorks(
 }
 
 for (const release of RELEASES) {
-  const cli = await releasedCli(release)
-  const root = path.join(cli, '../..')
-  const isFirst = release === '05c7c57'
+  describe(`beside ${release}`, { skip: lackingHistory() }, async () => {
+    const cli = await releasedCli(release)
+    const root = path.join(cli, '../..')
+    const isFirst = release === '05c7c57'
 
-  test(`the configurations of ${release} mean the same`, () => {
-    for (const file of filesIn(`${root}/config`, '.yaml')) {
-      const check = (...paths: string[]) =>
-        [CLI, cli].map((each) => outputOf(each, 'check', '--config', file, ...paths))
-      const [now, old] = check().map((text): unknown => parse(text))
-      assertIncludes(now, old, file)
-      if (!file.includes('/frameworks/')) continue
-      const writes = TARGETS.flatMap((target) => [`PUT ${target}`, `POST ${target}`])
-      const [scopes = [], oldScopes = []] = check(...writes).map((text) =>
-        text.replace(/refused.*/g, 'refused').split('\n'),
-      )
-      // An encoded slash is no longer ambiguous where no reading of the path has a route.
-      const expected = oldScopes.map((line, i) =>
-        line.includes('%2fb: 400 ambiguous') && scopes[i]?.includes(': 403 unmatched')
-          ? scopes[i]
-          : line,
-      )
-      assert.deepEqual(scopes, expected, file)
+    test(`the configurations of ${release} mean the same`, () => {
+      for (const file of filesIn(`${root}/config`, '.yaml')) {
+        const check = (...paths: string[]) =>
+          [CLI, cli].map((each) => outputOf(each, 'check', '--config', file, ...paths))
+        const [now, old] = check().map((text): unknown => parse(text))
+        assertIncludes(now, old, file)
+        if (!file.includes('/frameworks/')) continue
+        const writes = TARGETS.flatMap((target) => [`PUT ${target}`, `POST ${target}`])
+        const [scopes = [], oldScopes = []] = check(...writes).map((text) =>
+          text.replace(/refused.*/g, 'refused').split('\n'),
+        )
+        // An encoded slash is no longer ambiguous where no reading of the path has a route.
+        const expected = oldScopes.map((line, i) =>
+          line.includes('%2fb: 400 ambiguous') && scopes[i]?.includes(': 403 unmatched')
+            ? scopes[i]
+            : line,
+        )
+        assert.deepEqual(scopes, expected, file)
+      }
+    })
+
+    test(`the manifests of ${release} are injected, and pass the check`, () => {
+      for (const file of filesIn(`${root}/deploy/kubernetes`, '.yaml')) {
+        const { status, stdout } = runNode([CLI, 'inject', 'check', '-f', '-'], {
+          input: outputOf(CLI, 'inject', '-f', file),
+        })
+        assert.equal(status, 0, `${file}: ${stdout}`)
+      }
+    })
+
+    const pages = ['README.md', 'docs/leases.md', 'docs/workers/leases.md']
+      .map((page) => `${root}/${page}`)
+      .concat(filesIn(`${root}/src`, '.md'))
+      .filter(existsSync)
+      .map(read)
+      .join('\n')
+    // A release has each worker either as a file, or as a code block on one of these pages.
+    const recipe = (language: string, fileName = '') => {
+      const file = `${root}/config/recipes/leases/${fileName}`
+      if (fileName !== '' && existsSync(file)) return read(file)
+      return captures(pages, new RegExp(`recipe=lease-${language}\\n(.*?)^\`\`\`$`, 'gms')).join('')
     }
-  })
 
-  test(`the manifests of ${release} are injected, and pass the check`, () => {
-    for (const file of filesIn(`${root}/deploy/kubernetes`, '.yaml')) {
-      const { status, stdout } = runNode([CLI, 'inject', 'check', '-f', '-'], {
-        input: outputOf(CLI, 'inject', '-f', file),
-      })
-      assert.equal(status, 0, `${file}: ${stdout}`)
+    for (const [language, command] of Object.entries(PROGRAMS)) {
+      const needed = language === 'curl' ? ['curl', 'jq'] : command.slice(0, 1)
+      const skip =
+        process.env['CI'] !== 'true' && !needed.every(isInstalled) && `needs ${needed.join(', ')}`
+      test(`the ${language} worker of ${release} works`, { skip }, (t) =>
+        assertWorks(t, command, recipe(language, command.at(-1))),
+      )
     }
-  })
 
-  const pages = ['README.md', 'docs/leases.md', 'docs/workers/leases.md']
-    .map((page) => `${root}/${page}`)
-    .concat(filesIn(`${root}/src`, '.md'))
-    .filter(existsSync)
-    .map(read)
-    .join('\n')
-  // A release has each worker either as a file, or as a code block on one of these pages.
-  const recipe = (language: string, fileName = '') => {
-    const file = `${root}/config/recipes/leases/${fileName}`
-    if (fileName !== '' && existsSync(file)) return read(file)
-    return captures(pages, new RegExp(`recipe=lease-${language}\\n(.*?)^\`\`\`$`, 'gms')).join('')
-  }
-
-  for (const [language, command] of Object.entries(PROGRAMS)) {
-    const needed = language === 'curl' ? ['curl', 'jq'] : command.slice(0, 1)
-    const skip =
-      process.env['CI'] !== 'true' && !needed.every(isInstalled) && `needs ${needed.join(', ')}`
-    test(`the ${language} worker of ${release} works`, { skip }, (t) =>
-      assertWorks(t, command, recipe(language, command.at(-1))),
-    )
-  }
-
-  test(`the client of ${release} works`, (t) => {
-    const source = recipe('js').replace(/fencing-proxy.client/, `${root}/dist/client/client.js`)
-    return assertWorks(t, PROGRAMS.js, source, isFirst ? ['bare-tokens'] : [])
+    test(`the client of ${release} works`, (t) => {
+      const source = recipe('js').replace(/fencing-proxy.client/, `${root}/dist/client/client.js`)
+      return assertWorks(t, PROGRAMS.js, source, isFirst ? ['bare-tokens'] : [])
+    })
   })
 }

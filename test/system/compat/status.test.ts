@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import path from 'node:path'
-import { test, type TestContext } from 'node:test'
+import { describe, test, type TestContext } from 'node:test'
 import tls from 'node:tls'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { FAILED_HANDSHAKES } from '../../../src/diagnostics/records/types.ts'
@@ -15,10 +15,8 @@ import { CLI } from '../../support/built.ts'
 import { selfSigned } from '../../support/certificate.ts'
 import { request, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
-import { releasedCli } from '../../support/releases.ts'
+import { lackingHistory, releasedCli } from '../../support/releases.ts'
 import { isReady } from '../replicas/fleet.ts'
-
-const RELEASES = { '0.3.0': await releasedCli('85e58d5'), '0.4.0': await releasedCli('3107613') }
 
 const DECLARING = { routes: [{ path: '/**', declare: ['backup', 'report'] }] }
 const OBSERVING = { routes: [{ path: '/**', declare: ['backup'], mode: 'observe' as const }] }
@@ -59,72 +57,80 @@ async function countWrites(proxy: Started): Promise<number | undefined> {
   return (await getJson<Overview>(proxy, '/overview')).routes[0]?.writes
 }
 
-test('the releases report a failing name of this build, and do not blame its route', async (t) => {
-  const proxy = await (await deploy(t, DECLARING))(CLI)
-  await failUnderOneName(proxy)
-  for (const cli of Object.values(RELEASES)) {
-    assert.match(await read(proxy, 'status', cli), /under the name backup.*500/)
-    assert.match(await read(proxy, 'show backup', cli), /backup/)
-  }
-})
+describe('beside 0.3.0 and 0.4.0', { skip: lackingHistory() }, async () => {
+  const RELEASES = { '0.3.0': await releasedCli('85e58d5'), '0.4.0': await releasedCli('3107613') }
 
-test('the releases report an API that rejects all observed writes of this build', async (t) => {
-  const proxy = await (await deploy(t, OBSERVING))(CLI)
-  await rejectAll(proxy)
-  for (const cli of Object.values(RELEASES)) assert.match(await read(proxy, 'status', cli), /403/)
-})
-
-test('the releases report a condition that only this build has', async (t) => {
-  const folder = await temporaryFolder(t)
-  const { file, cert: ca } = await selfSigned(folder, 'IP:127.0.0.1')
-  const settings = { tls: { cert: file, key: path.join(folder, 'tls.key'), clientCa: file } }
-  const proxy = await (await deploy(t, settings))(CLI)
-  for (let i = 0; i < FAILED_HANDSHAKES; i++) {
-    const socket = tls.connect({ host: '127.0.0.1', port: proxy.port, ca }).resume()
-    await once(socket, 'close').catch(() => undefined)
-  }
-  await expectConditions(proxy, 'warning handshake_failed')
-  assert.match(await read(proxy, 'status', RELEASES['0.4.0']), /had no certificate[^]*clientCa/)
-  // It has no conditions at all.
-  assert.match((await command(proxy, 'status', RELEASES['0.3.0'])).output, /reports condition/)
-})
-
-for (const [release, cli] of Object.entries(RELEASES)) {
-  test(`this build explains a proxy of ${release}, which opens its records`, async (t) => {
-    const [start, folder] = [await deploy(t, DECLARING), await temporaryFolder(t)]
-    for (const [i, build] of [CLI, cli, CLI].entries()) {
-      const proxy = await start(build, folder)
-      await failUnderOneName(proxy)
-      assert.equal(await countWrites(proxy), (i + 1) * WRITES)
-      for (const line of build === cli ? ['status', 'status --verbose', 'show backup'] : [])
-        assert.match(await read(proxy, line, CLI), line === 'show backup' ? /backup/ : /\/\*\*/)
-      await stop(proxy)
-      assert.deepEqual(proxy.events('history_warning'), [])
+  test('the releases report a failing name of this build, and do not blame its route', async (t) => {
+    const proxy = await (await deploy(t, DECLARING))(CLI)
+    await failUnderOneName(proxy)
+    for (const cli of Object.values(RELEASES)) {
+      assert.match(await read(proxy, 'status', cli), /under the name backup.*500/)
+      assert.match(await read(proxy, 'show backup', cli), /backup/)
     }
   })
 
-  test(`this build has a next step for a proxy of ${release} that observes`, async (t) => {
-    const proxy = await (await deploy(t, OBSERVING))(cli)
+  test('the releases report an API that rejects all observed writes of this build', async (t) => {
+    const proxy = await (await deploy(t, OBSERVING))(CLI)
     await rejectAll(proxy)
-    for (const line of ['status', 'status --verbose'])
-      assert.match(await read(proxy, line, CLI), /Not enforcing yet[^]*What to do[^]*send a token/)
+    for (const cli of Object.values(RELEASES)) assert.match(await read(proxy, 'status', cli), /403/)
   })
 
-  test(`a name that fails beside a replica of ${release}`, { skip: NO_ETCD }, async (t) => {
-    const { endpoints } = await startEtcd(t)
-    const store = { type: 'etcd' as const, endpoints, prefix: '/fence/' }
-    const start = await deploy(t, { ...DECLARING, store, fence: { settle: '1m' } })
-    const both = await Promise.all([start(cli), start(CLI)])
-    const [old, current] = both
-    for (const replica of both) await until(() => isReady(replica))
-    for (const replica of both) await failUnderOneName(replica)
-    for (const replica of both) await until(async () => (await countWrites(replica)) === 2 * WRITES)
-
-    assert.match(await read(current, 'status', CLI), /writes of backup fail/)
-    assert.match(await read(current, 'status', cli), /under the name backup/)
-    for (const program of [cli, CLI]) {
-      assert.doesNotMatch(await read(old, 'status', program), /replicas differ|are missing/)
-      for (const replica of both) await read(replica, 'show backup', program)
+  test('the releases report a condition that only this build has', async (t) => {
+    const folder = await temporaryFolder(t)
+    const { file, cert: ca } = await selfSigned(folder, 'IP:127.0.0.1')
+    const settings = { tls: { cert: file, key: path.join(folder, 'tls.key'), clientCa: file } }
+    const proxy = await (await deploy(t, settings))(CLI)
+    for (let i = 0; i < FAILED_HANDSHAKES; i++) {
+      const socket = tls.connect({ host: '127.0.0.1', port: proxy.port, ca }).resume()
+      await once(socket, 'close').catch(() => undefined)
     }
+    await expectConditions(proxy, 'warning handshake_failed')
+    assert.match(await read(proxy, 'status', RELEASES['0.4.0']), /had no certificate[^]*clientCa/)
+    // It has no conditions at all.
+    assert.match((await command(proxy, 'status', RELEASES['0.3.0'])).output, /reports condition/)
   })
-}
+
+  for (const [release, cli] of Object.entries(RELEASES)) {
+    test(`this build explains a proxy of ${release}, which opens its records`, async (t) => {
+      const [start, folder] = [await deploy(t, DECLARING), await temporaryFolder(t)]
+      for (const [i, build] of [CLI, cli, CLI].entries()) {
+        const proxy = await start(build, folder)
+        await failUnderOneName(proxy)
+        assert.equal(await countWrites(proxy), (i + 1) * WRITES)
+        for (const line of build === cli ? ['status', 'status --verbose', 'show backup'] : [])
+          assert.match(await read(proxy, line, CLI), line === 'show backup' ? /backup/ : /\/\*\*/)
+        await stop(proxy)
+        assert.deepEqual(proxy.events('history_warning'), [])
+      }
+    })
+
+    test(`this build has a next step for a proxy of ${release} that observes`, async (t) => {
+      const proxy = await (await deploy(t, OBSERVING))(cli)
+      await rejectAll(proxy)
+      for (const line of ['status', 'status --verbose'])
+        assert.match(
+          await read(proxy, line, CLI),
+          /Not enforcing yet[^]*What to do[^]*send a token/,
+        )
+    })
+
+    test(`a name that fails beside a replica of ${release}`, { skip: NO_ETCD }, async (t) => {
+      const { endpoints } = await startEtcd(t)
+      const store = { type: 'etcd' as const, endpoints, prefix: '/fence/' }
+      const start = await deploy(t, { ...DECLARING, store, fence: { settle: '1m' } })
+      const both = await Promise.all([start(cli), start(CLI)])
+      const [old, current] = both
+      for (const replica of both) await until(() => isReady(replica))
+      for (const replica of both) await failUnderOneName(replica)
+      for (const replica of both)
+        await until(async () => (await countWrites(replica)) === 2 * WRITES)
+
+      assert.match(await read(current, 'status', CLI), /writes of backup fail/)
+      assert.match(await read(current, 'status', cli), /under the name backup/)
+      for (const program of [cli, CLI]) {
+        assert.doesNotMatch(await read(old, 'status', program), /replicas differ|are missing/)
+        for (const replica of both) await read(replica, 'show backup', program)
+      }
+    })
+  }
+})

@@ -9,7 +9,7 @@ import { parentChart } from '../../deploy/parent-chart.ts'
 import { assertValid } from '../../deploy/schema.ts'
 import { helm, lackingTools, provide, runTool } from '../../deploy/tools.ts'
 import { temporaryFolder } from '../../support/harness.ts'
-import { REPLICA_RELEASES } from '../../support/releases.ts'
+import { lackingHistory, REPLICA_RELEASES } from '../../support/releases.ts'
 
 const skip = lackingTools(() => [provide('helm'), provide('helm', '4.2.0')])
 
@@ -72,20 +72,24 @@ async function releasedChart(t: TestContext, release: string, chart: string): Pr
 for (const { chart, workload, values } of [GATEWAY, INJECTOR]) {
   describe(chart, { skip }, () => {
     for (const release of REPLICA_RELEASES) {
-      test(`keeps the names and selectors of ${release}, also as a dependency`, async (t) => {
-        const identitiesOf = async (folder: string) =>
-          identities([
-            ...(await render('shop', folder, values)),
-            ...(await render('a'.repeat(53), folder, values)),
-            ...(await render(
-              'shop',
-              await parentChart(t, folder, ['fence']),
-              under('fence', values),
-            )),
-          ])
-        const released = await releasedChart(t, release, chart)
-        assert.deepEqual(await identitiesOf(chart), await identitiesOf(released))
-      })
+      test(
+        `keeps the names and selectors of ${release}, also as a dependency`,
+        { skip: lackingHistory() },
+        async (t) => {
+          const identitiesOf = async (folder: string) =>
+            identities([
+              ...(await render('shop', folder, values)),
+              ...(await render('a'.repeat(53), folder, values)),
+              ...(await render(
+                'shop',
+                await parentChart(t, folder, ['fence']),
+                under('fence', values),
+              )),
+            ])
+          const released = await releasedChart(t, release, chart)
+          assert.deepEqual(await identitiesOf(chart), await identitiesOf(released))
+        },
+      )
     }
 
     test('is a dependency with a condition, aliases and global values', async (t) => {

@@ -8,6 +8,7 @@ import { after, before, describe, test, type TestContext } from 'node:test'
 import { startUpstream, temporaryFolder, write } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { runProgram, startProgram } from '../../support/program.ts'
+import { lackingHistory } from '../../support/releases.ts'
 import { readRecipe } from '../recipes/recipe.ts'
 import { DEBHELPER, VERSION, makePackages } from '../../../deploy/release/packages.ts'
 
@@ -95,18 +96,22 @@ describe('the packages', { timeout: 900_000 }, () => {
     )
   })
 
-  test('npm builds a package from git, and it works outside the checkout', async (t) => {
-    const prefix = await temporaryFolder(t)
-    provideSqlite(prefix)
-    // npm's temporary clone is not below `prefix`.
-    const env = { ...process.env, npm_config_better_sqlite3_local_prebuilds: prefix }
-    const pack = ['pack', '--silent', '--prefer-offline', `git+file://${process.cwd()}`]
-    const { stdout } = await promisify(execFile)('npm', pack, { cwd: prefix, env })
-    const global = ['--global', '--prefix', prefix, '--allow-scripts=better-sqlite3']
-    npmInstall(prefix, ...global, `./${stdout.trim()}`)
-    await tryProgram(t, [path.join(prefix, 'bin/fencing-proxy')])
-    assertLinksLead(path.join(prefix, 'lib/node_modules/fencing-proxy'))
-  })
+  test(
+    'npm builds a package from git, and it works outside the checkout',
+    { skip: lackingHistory() },
+    async (t) => {
+      const prefix = await temporaryFolder(t)
+      provideSqlite(prefix)
+      // npm's temporary clone is not below `prefix`.
+      const env = { ...process.env, npm_config_better_sqlite3_local_prebuilds: prefix }
+      const pack = ['pack', '--silent', '--prefer-offline', `git+file://${process.cwd()}`]
+      const { stdout } = await promisify(execFile)('npm', pack, { cwd: prefix, env })
+      const global = ['--global', '--prefix', prefix, '--allow-scripts=better-sqlite3']
+      npmInstall(prefix, ...global, `./${stdout.trim()}`)
+      await tryProgram(t, [path.join(prefix, 'bin/fencing-proxy')])
+      assertLinksLead(path.join(prefix, 'lib/node_modules/fencing-proxy'))
+    },
+  )
 
   test('the client is a package without dependencies', async (t) => {
     const project = await temporaryFolder(t)

@@ -10,7 +10,7 @@ import { at, ofKind, readObjects } from '../../deploy/objects.ts'
 import { helm, lackingTools } from '../../deploy/tools.ts'
 import { temporaryFolder } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
-import { releasedCli, REPLICA_RELEASES } from '../../support/releases.ts'
+import { lackingHistory, releasedCli, REPLICA_RELEASES } from '../../support/releases.ts'
 
 const PROMTOOL = '/usr/bin/promtool'
 const CHART = 'deploy/helm/fencing-proxy'
@@ -76,7 +76,8 @@ async function check(t: TestContext, up: (pod: string) => string): Promise<void>
 }
 
 for (const release of [undefined, ...REPLICA_RELEASES]) {
-  test(`with the chart of ${release ?? 'this version'}`, { skip }, async (t) => {
+  const noChart = release !== undefined && lackingHistory()
+  test(`with the chart of ${release ?? 'this version'}`, { skip: skip || noChart }, async (t) => {
     const chart = release ? path.join(await releasedCli(release), '../..', CHART) : CHART
     const values =
       'image.repository=x,api.selector.app=a,api.port=80,scope={/a},podMonitor.enabled=true'

@@ -11,7 +11,12 @@ import { parentChart } from '../../deploy/parent-chart.ts'
 import { helm, kubectl, lackingTools, provide } from '../../deploy/tools.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
-import { releasedCli, REPLICA_RELEASES, type Release } from '../../support/releases.ts'
+import {
+  lackingHistory,
+  releasedCli,
+  REPLICA_RELEASES,
+  type Release,
+} from '../../support/releases.ts'
 import { startControlPlane } from '../cluster/control-plane.ts'
 
 const CHART = 'deploy/helm/fencing-proxy'
@@ -23,6 +28,7 @@ const PARALLEL = ['--set', 'podManagementPolicy=Parallel']
 const ORDERED: readonly Release[] = ['70fe8ff', '9f8180e']
 
 const skip =
+  lackingHistory() ||
   lacking(['/usr/bin/etcd'], 'etcd-server') ||
   lackingTools(() => [provide('helm'), provide('kubectl'), provide('kube-apiserver')])
 

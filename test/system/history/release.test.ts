@@ -5,39 +5,49 @@ import { getJson } from '../../admin/ask.ts'
 import { assertCommand, command, stop } from '../../cli/operator.ts'
 import { request, startUpstream, temporaryFolder, write } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
-import { releasedCli, RELEASES, REPLICA_RELEASES } from '../../support/releases.ts'
+import { lackingHistory, releasedCli, RELEASES, REPLICA_RELEASES } from '../../support/releases.ts'
+
+const NO_HISTORY = lackingHistory()
 
 for (const release of REPLICA_RELEASES) {
-  test(`the history of ${release} opens whole, and reveals a wrong mark`, async (t) => {
-    const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
-    const released = await startProgram(t, url, { folder, cli: await releasedCli(release) })
-    for (const token of [41, 1_700_000_000, 42, 42, 43]) await write(released.port, token)
-    const entries = await getJson<HistoryEntry[]>(released, '/history?scope=/jobs/17')
-    const keepsRecords = RELEASES.indexOf(release) >= RELEASES.indexOf('85e58d5')
-    await assertCommand(released, 'status', 1, keepsRecords ? /seems too high/ : /older release/)
-    await stop(released)
-    const proxy = await startProgram(t, url, { folder })
-    assert.deepEqual(await getJson(proxy, '/history?scope=/jobs/17'), entries)
-    await assertCommand(proxy, 'show /jobs/17', 0, /two rising tokens, from 42 to 43/)
-  })
+  test(
+    `the history of ${release} opens whole, and reveals a wrong mark`,
+    { skip: NO_HISTORY },
+    async (t) => {
+      const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
+      const released = await startProgram(t, url, { folder, cli: await releasedCli(release) })
+      for (const token of [41, 1_700_000_000, 42, 42, 43]) await write(released.port, token)
+      const entries = await getJson<HistoryEntry[]>(released, '/history?scope=/jobs/17')
+      const keepsRecords = RELEASES.indexOf(release) >= RELEASES.indexOf('85e58d5')
+      await assertCommand(released, 'status', 1, keepsRecords ? /seems too high/ : /older release/)
+      await stop(released)
+      const proxy = await startProgram(t, url, { folder })
+      assert.deepEqual(await getJson(proxy, '/history?scope=/jobs/17'), entries)
+      await assertCommand(proxy, 'show /jobs/17', 0, /two rising tokens, from 42 to 43/)
+    },
+  )
 }
 
-test('0.2.0 opens a history with records, explains its entries, and leaves the records alone', async (t) => {
-  const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
-  const cli = await releasedCli('c92f462')
-  const settings = { routes: [{ path: '/jobs/{job}/**', mode: 'observe' as const }] }
-  const first = await startProgram(t, url, { folder, settings })
-  await write(first.port, 42)
-  await request(first.port, { method: 'PATCH', path: '/jobs/17/legacy' })
-  await stop(first)
+test(
+  '0.2.0 opens a history with records, explains its entries, and leaves the records alone',
+  { skip: NO_HISTORY },
+  async (t) => {
+    const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
+    const cli = await releasedCli('c92f462')
+    const settings = { routes: [{ path: '/jobs/{job}/**', mode: 'observe' as const }] }
+    const first = await startProgram(t, url, { folder, settings })
+    await write(first.port, 42)
+    await request(first.port, { method: 'PATCH', path: '/jobs/17/legacy' })
+    await stop(first)
 
-  const released = await startProgram(t, url, { folder, settings, cli })
-  const entries = await getJson<HistoryEntry[]>(released, '/history?event=write_passed')
-  assert.equal(entries[0]?.result, 'missing')
-  assert.equal((await command(released, 'show /jobs/17', cli)).code, 0)
-  await stop(released)
-  assert.deepEqual(released.events('history_warning'), [])
+    const released = await startProgram(t, url, { folder, settings, cli })
+    const entries = await getJson<HistoryEntry[]>(released, '/history?event=write_passed')
+    assert.equal(entries[0]?.result, 'missing')
+    assert.equal((await command(released, 'show /jobs/17', cli)).code, 0)
+    await stop(released)
+    assert.deepEqual(released.events('history_warning'), [])
 
-  const again = await startProgram(t, url, { folder, settings })
-  await assertCommand(again, 'status', 1, /no token +PATCH \/jobs\/\{n\}\/legacy/)
-})
+    const again = await startProgram(t, url, { folder, settings })
+    await assertCommand(again, 'status', 1, /no token +PATCH \/jobs\/\{n\}\/legacy/)
+  },
+)

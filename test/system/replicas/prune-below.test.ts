@@ -7,10 +7,10 @@ import { assertCommand, command, stop } from '../../cli/operator.ts'
 import { NO_ETCD, startEtcd } from '../../stores/etcd/server.ts'
 import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
-import { releasedCli } from '../../support/releases.ts'
+import { lackingHistory, releasedCli } from '../../support/releases.ts'
 import { overEach, startFleet } from './fleet.ts'
 
-const cli = await releasedCli('85e58d5')
+const NO_HISTORY = lackingHistory()
 
 const routes: FileSettings['routes'] = [
   { path: '/jobs/{job}/result', scope: '/jobs/{job}', repeat: 'once' },
@@ -46,50 +46,65 @@ async function assertFloorCounts(proxy: Started): Promise<void> {
   assert.equal(await send(proxy, 3, 30), 'accepted')
 }
 
-test('0.3.0 refuses --below, and honours the floor of a pruned SQLite store', async (t) => {
-  const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
-  const settings = { routes }
-  await finishThreeJobs(await startProgram(t, url, { folder, settings, cli }))
-  const period = await beginPeriod()
-  const leasing = await startProgram(t, url, { folder, settings: { routes, leases: {} }, cli })
-  await assertCommand(leasing, 'prune / --unused-for 0s --below 30', 1, /a release without --below/)
-  await stop(leasing)
+test(
+  '0.3.0 refuses --below, and honours the floor of a pruned SQLite store',
+  { skip: NO_HISTORY },
+  async (t) => {
+    const cli = await releasedCli('85e58d5')
+    const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
+    const settings = { routes }
+    await finishThreeJobs(await startProgram(t, url, { folder, settings, cli }))
+    const period = await beginPeriod()
+    const leasing = await startProgram(t, url, { folder, settings: { routes, leases: {} }, cli })
+    await assertCommand(
+      leasing,
+      'prune / --unused-for 0s --below 30',
+      1,
+      /a release without --below/,
+    )
+    await stop(leasing)
 
-  const current = await startProgram(t, url, { folder, settings })
-  await send(current, 4, 40)
-  await assertCommand(current, `prune /jobs/ ${period()} --below 30`, 0, /Pruned 2 of 4/)
-  await stop(current)
-  const old = await startProgram(t, url, { folder, settings, cli })
-  await assertFloorCounts(old)
-  await stop(old)
-  assert.deepEqual(old.events('store_warning'), [])
-})
+    const current = await startProgram(t, url, { folder, settings })
+    await send(current, 4, 40)
+    await assertCommand(current, `prune /jobs/ ${period()} --below 30`, 0, /Pruned 2 of 4/)
+    await stop(current)
+    const old = await startProgram(t, url, { folder, settings, cli })
+    await assertFloorCounts(old)
+    await stop(old)
+    assert.deepEqual(old.events('store_warning'), [])
+  },
+)
 
 overEach(1, (server) => {
-  test('the history of a replica of 0.3.0 counts, and that replica honours the floor', async (t) => {
-    const fleet = await startFleet(t, server())
-    await finishThreeJobs(await fleet.join({ routes }, cli))
-    const period = await beginPeriod()
-    const old = await fleet.join({ routes }, cli)
-    const current = await fleet.join({ routes })
-    // Only the history of the release knows of a first mark, and of the token 25.
-    await send(old, 4, 25)
-    await send(old, 4, 40)
-    // This caches a mark that will be pruned.
-    assert.equal(await send(old, 2, 19), 'stale')
-    const limit =
-      /Pruned 2 of 4.*token 25, which was recently used in \/jobs\/4.*replica .* shorter/s
-    await assertCommand(current, `prune /jobs/ ${period()} --below 99`, 0, limit)
-    await assertFloorCounts(old)
-    await assertFloorCounts(current)
-    await assertCommand(current, 'status', 1, /A prune has made the tokens in three scopes stale/)
-    // The mark comes from another replica.
-    await send(old, 8, 50)
-    assert.match((await command(current, 'status')).output, /the tokens in two scopes stale/)
-    assert.doesNotMatch((await command(old, 'status', cli)).output, /Error/)
-    await stop(old)
-    await assertFloorCounts(await fleet.join({ routes }, cli))
-  })
+  test(
+    'the history of a replica of 0.3.0 counts, and that replica honours the floor',
+    { skip: NO_HISTORY },
+    async (t) => {
+      const cli = await releasedCli('85e58d5')
+      const fleet = await startFleet(t, server())
+      await finishThreeJobs(await fleet.join({ routes }, cli))
+      const period = await beginPeriod()
+      const old = await fleet.join({ routes }, cli)
+      const current = await fleet.join({ routes })
+      // Only the history of the release knows of a first mark, and of the token 25.
+      await send(old, 4, 25)
+      await send(old, 4, 40)
+      // This caches a mark that will be pruned.
+      assert.equal(await send(old, 2, 19), 'stale')
+      const limit =
+        /Pruned 2 of 4.*token 25, which was recently used in \/jobs\/4.*replica .* shorter/s
+      await assertCommand(current, `prune /jobs/ ${period()} --below 99`, 0, limit)
+      await assertFloorCounts(old)
+      await assertFloorCounts(current)
+      await assertCommand(current, 'status', 1, /A prune has made the tokens in three scopes stale/)
+      // The mark comes from another replica.
+      await send(old, 8, 50)
+      assert.match((await command(current, 'status')).output, /the tokens in two scopes stale/)
+      assert.doesNotMatch((await command(old, 'status', cli)).output, /Error/)
+      await stop(old)
+      await assertFloorCounts(await fleet.join({ routes }, cli))
+    },
+  )
 
   test('nothing is deleted while a replica does not respond', async (t) => {
     const fleet = await startFleet(t, server())

@@ -16,14 +16,19 @@ import { QUIET, raise, token } from '../../stores/session.ts'
 import { CLI } from '../../support/built.ts'
 import { request, temporaryFolder, until, write } from '../../support/harness.ts'
 import type { Started } from '../../support/program.ts'
-import { releasedCli, REPLICA_RELEASES } from '../../support/releases.ts'
+import {
+  lackingHistory,
+  releasedCli,
+  REPLICA_RELEASES,
+  type Release,
+} from '../../support/releases.ts'
 import { isReady, overEach, startFleet, TTL_MS, type SharedStore } from './fleet.ts'
 
-const releases = await Promise.all(REPLICA_RELEASES.map(releasedCli))
+const NO_HISTORY = lackingHistory()
 
 /** These do not know an unfinished migration, and are ready. Later ones are not. */
-const unaware = await Promise.all([releasedCli('70fe8ff'), releasedCli('9f8180e')])
-const aware = [CLI, ...releases.filter((cli) => !unaware.includes(cli))]
+const UNAWARE: readonly Release[] = ['70fe8ff', '9f8180e']
+const AWARE = REPLICA_RELEASES.filter((release) => !UNAWARE.includes(release))
 
 const resume = (t: TestContext, store: SharedStore) =>
   run(t, { ...store, sessionTtl: `${TTL_MS}ms` }, 'resume', '--generation', '1')
@@ -61,65 +66,79 @@ overEach(3, (server) => {
     assert.equal((await write(replica.port, 5, { path: '/jobs/18/state' })).status, 200)
   })
 
-  test('replicas that were paused during a resume forget their warm scopes', async (t) => {
-    const store = server().store('paused')
-    const fleet = await startFleet(t, { store: () => store })
-    const replicas = await Promise.all([CLI, ...releases].map((cli) => fleet.join({}, cli)))
-    for (const replica of replicas) assert.equal(await verdict(replica, '41'), 200)
-    for (const { child } of replicas) child.kill('SIGSTOP')
-    const { status, stderr } = await resume(t, store)
-    assert.equal(status, 0, stderr)
-    for (const { child } of replicas) child.kill('SIGCONT')
-    for (const replica of replicas) {
-      assert.equal(await verdict(replica, '41'), 409)
-      assert.equal(await verdict(replica, '1.41'), 200)
-    }
-  })
+  test(
+    'replicas that were paused during a resume forget their warm scopes',
+    { skip: NO_HISTORY },
+    async (t) => {
+      const releases = await Promise.all(REPLICA_RELEASES.map(releasedCli))
+      const store = server().store('paused')
+      const fleet = await startFleet(t, { store: () => store })
+      const replicas = await Promise.all([CLI, ...releases].map((cli) => fleet.join({}, cli)))
+      for (const replica of replicas) assert.equal(await verdict(replica, '41'), 200)
+      for (const { child } of replicas) child.kill('SIGSTOP')
+      const { status, stderr } = await resume(t, store)
+      assert.equal(status, 0, stderr)
+      for (const { child } of replicas) child.kill('SIGCONT')
+      for (const replica of replicas) {
+        assert.equal(await verdict(replica, '41'), 409)
+        assert.equal(await verdict(replica, '1.41'), 200)
+      }
+    },
+  )
 
-  test('replicas refuse writes until a migration that was killed is repeated', async (t) => {
-    const store = server().store('migrated')
-    const file = path.join(await temporaryFolder(t), 'fence.db')
-    const source = await openSqlite(t, file)
-    const old = await join(source)
-    const raises = Array.from({ length: 10_000 }, (_, i) => raise(`/jobs/${i}`, token('42')))
-    for (const batch of batches(raises, source.maxRaises)) await old.commit({ raises: batch })
-    await old.end()
-    await source.close()
+  test(
+    'replicas refuse writes until a migration that was killed is repeated',
+    { skip: NO_HISTORY },
+    async (t) => {
+      const aware = [CLI, ...(await Promise.all(AWARE.map(releasedCli)))]
+      const unaware = await Promise.all(UNAWARE.map(releasedCli))
+      const store = server().store('migrated')
+      const file = path.join(await temporaryFolder(t), 'fence.db')
+      const source = await openSqlite(t, file)
+      const old = await join(source)
+      const raises = Array.from({ length: 10_000 }, (_, i) => raise(`/jobs/${i}`, token('42')))
+      for (const batch of batches(raises, source.maxRaises)) await old.commit({ raises: batch })
+      await old.end()
+      await source.close()
 
-    const fleet = await startFleet(t, { store: () => store })
-    const first = await fleet.join()
-    await stop(first)
-    const target = await openShared({ ...store, sessionTtlMs: TTL_MS } as SharedStoreConfig, QUIET)
-    t.after(() => target.close())
-    const args = [CLI, 'store', 'migrate', '--from', file, '--config', first.file]
-    const migration = spawn(process.execPath, args, { stdio: 'ignore' })
-    const ended = once(migration, 'exit')
-    await until(async () => (await target.read('/jobs/0')) !== undefined)
-    migration.kill('SIGKILL')
-    await ended
-    assert.equal(await target.read('/jobs/999'), undefined, 'the last scope is missing')
+      const fleet = await startFleet(t, { store: () => store })
+      const first = await fleet.join()
+      await stop(first)
+      const target = await openShared(
+        { ...store, sessionTtlMs: TTL_MS } as SharedStoreConfig,
+        QUIET,
+      )
+      t.after(() => target.close())
+      const args = [CLI, 'store', 'migrate', '--from', file, '--config', first.file]
+      const migration = spawn(process.execPath, args, { stdio: 'ignore' })
+      const ended = once(migration, 'exit')
+      await until(async () => (await target.read('/jobs/0')) !== undefined)
+      migration.kill('SIGKILL')
+      await ended
+      assert.equal(await target.read('/jobs/999'), undefined, 'the last scope is missing')
 
-    const later = await Promise.all(aware.map((cli) => fleet.start({}, cli)))
-    const earlier = await Promise.all(unaware.map((cli) => fleet.join({}, cli)))
-    for (const { adminPort } of later) {
-      const readiness = async () => (await request(adminPort, { path: '/readyz' })).body
-      await until(async () => (await readiness()).includes('store migrate --from'), 'a remedy')
-    }
-    for (const { port } of [...later, ...earlier]) {
-      assert.equal((await write(port, 41, { path: '/jobs/999/state' })).status, 503)
-    }
-    // A release evicts a session after the silence that it declares.
-    for (const replica of earlier) {
-      await until(async () => (await replica.scopes()).settlingMs > 365 * 86_400_000)
-    }
+      const later = await Promise.all(aware.map((cli) => fleet.start({}, cli)))
+      const earlier = await Promise.all(unaware.map((cli) => fleet.join({}, cli)))
+      for (const { adminPort } of later) {
+        const readiness = async () => (await request(adminPort, { path: '/readyz' })).body
+        await until(async () => (await readiness()).includes('store migrate --from'), 'a remedy')
+      }
+      for (const { port } of [...later, ...earlier]) {
+        assert.equal((await write(port, 41, { path: '/jobs/999/state' })).status, 503)
+      }
+      // A release evicts a session after the silence that it declares.
+      for (const replica of earlier) {
+        await until(async () => (await replica.scopes()).settlingMs > 365 * 86_400_000)
+      }
 
-    await promisify(execFile)(process.execPath, args)
-    for (const replica of later) await until(() => isReady(replica))
-    for (const replica of [...later, ...earlier]) {
-      assert.equal(await verdict(replica, '41', 999), 409)
-      assert.equal(await verdict(replica, '42', 999), 200)
-    }
-  })
+      await promisify(execFile)(process.execPath, args)
+      for (const replica of later) await until(() => isReady(replica))
+      for (const replica of [...later, ...earlier]) {
+        assert.equal(await verdict(replica, '41', 999), 409)
+        assert.equal(await verdict(replica, '42', 999), 200)
+      }
+    },
+  )
 })
 
 /** Restores one backup twice, and resumes with the same generation. */

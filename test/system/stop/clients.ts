@@ -10,11 +10,12 @@ import { CLI } from '../../support/built.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
 import { releasedCli } from '../../support/releases.ts'
 
-export const BUILDS = {
+/** The program of each build, by its name in the table. */
+export const programs = async () => ({
   '0.3.0': await releasedCli('85e58d5'),
   '0.4.0': await releasedCli('3107613'),
   new: CLI,
-}
+})
 
 export const CLIENTS = ['curl', 'fetch', 'run 0.3.0', 'run 0.4.0', 'run new'] as const
 export type ClientName = (typeof CLIENTS)[number]
@@ -54,7 +55,8 @@ export async function startClient(
   const scope = `/jobs/${CLIENTS.indexOf(name)}`
   const target = `${scope}/${ask.name}`
   if (name !== 'curl' && name !== 'fetch') {
-    const cli = BUILDS[name.slice('run '.length) as keyof typeof BUILDS]
+    const builds = await programs()
+    const cli = builds[name.slice('run '.length) as keyof typeof builds]
     const ownership = hasLeases ? ['--ttl', '5m'] : ['--token', `${TOKEN}`]
     const run = [process.execPath, cli, 'run', '--url', url, '--scope', scope, ...ownership, '--']
     return { scope, ...(await startCurl(t, run, [`{url}${target}`], ask)) }

@@ -9,7 +9,8 @@ import { promisify } from 'node:util'
 import { CLI } from '../../support/built.ts'
 import { lacking } from '../../support/needs.ts'
 import { NGINX_FILES, NGINX_PACKAGES } from '../../support/nginx.ts'
-import { BUILDS, CLIENTS, type ClientName } from './clients.ts'
+import { lackingHistory } from '../../support/releases.ts'
+import { CLIENTS, programs, type ClientName } from './clients.ts'
 import { prepareRestart } from './restart.ts'
 import type { Circumstances, Outcome, Restart, Setup } from './restart.ts'
 
@@ -57,11 +58,11 @@ async function sendDuringStop(it: Restart, afterMs: number, forMs: number): Prom
 }
 
 /** How long to wait for clients that the stop should serve. 0.4.0 serves none, so its `run` waits for the restart. */
-const patienceWith = (cli: string) => (cli === BUILDS['0.4.0'] ? 2_000 : 50_000)
+const patienceWith = async (cli: string) => (cli === (await programs())['0.4.0'] ? 2_000 : 50_000)
 
 async function sendBesideFeed(it: Restart, cli: string): Promise<void> {
   await it.openFeed()
-  await sendDuringStop(it, GRACE_MS, patienceWith(cli))
+  await sendDuringStop(it, GRACE_MS, await patienceWith(cli))
 }
 
 const SITUATIONS: Record<string, Situation> = {
@@ -158,7 +159,7 @@ const SITUATIONS: Record<string, Situation> = {
       const run = [cli, 'run', '--url', it.url, '--scope', '/jobs/new', '--', 'true']
       if (cli === CLI) await promisify(execFile)(process.execPath, run)
       it.send()
-      await it.whenEnded(patienceWith(cli))
+      await it.whenEnded(await patienceWith(cli))
       it.api.release()
     },
     expected: { 'with leases': 'done' },
@@ -199,9 +200,12 @@ const SITUATIONS: Record<string, Situation> = {
   },
 }
 
-const skip = lacking([...NGINX_FILES, '/usr/bin/curl'], `${NGINX_PACKAGES} curl`)
+const skip =
+  lackingHistory() || lacking([...NGINX_FILES, '/usr/bin/curl'], `${NGINX_PACKAGES} curl`)
 
-describe('during a restart,', { skip }, () => {
+describe('during a restart,', { skip }, async () => {
+  const builds = await programs()
+
   for (const [name, situation] of Object.entries(SITUATIONS)) {
     for (const [setup, outcomes] of Object.entries(situation.expected)) {
       test(`${name}: ${setup}`, { timeout: 180_000 }, async (t) => {
@@ -212,7 +216,7 @@ describe('during a restart,', { skip }, () => {
           t.diagnostic(`${build}: ${Object.values(found).join(' ')}`)
           return found
         }
-        const all = await Promise.all(Object.entries(BUILDS).map(outcomesWith))
+        const all = await Promise.all(Object.entries(builds).map(outcomesWith))
         const now = all.at(-1) ?? assert.fail()
         const expected = typeof outcomes === 'string' ? CLIENTS.map(() => outcomes) : outcomes
         assert.deepEqual(Object.values(now), expected)

@@ -22,6 +22,7 @@ import { ignore, leasesIn, marksIn } from '../../stores/migration.ts'
 import { releasedSchema } from '../../stores/postgres/released.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../stores/postgres/server.ts'
 import { QUIET, raise, terms, token } from '../../stores/session.ts'
+import { lackingHistory } from '../../support/releases.ts'
 
 interface Scenario {
   /** Fills the store, and returns what follows. */
@@ -235,18 +236,22 @@ describe('in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
     ['70fe8ff', '70fe8ff', ''],
     ['9f8180e', '9f8180e', ''],
   ] as const) {
-    test(`the upgrade from ${format} can be killed after any request`, async (t) => {
-      const script = `${await releasedSchema(t, release, 'earlier')} ${change}
+    test(
+      `the upgrade from ${format} can be killed after any request`,
+      { skip: lackingHistory() },
+      async (t) => {
+        const script = `${await releasedSchema(t, release, 'earlier')} ${change}
         INSERT INTO earlier.marks (scope, mark) VALUES ('/a', 42)`
-      await search(t, at(postgres.url), async (_, schema) => {
-        await postgres.sql(script.replaceAll('earlier', schema))
-        return {
-          command: (store) => store.maintenance.status(),
-          stale: { '/a': '41' },
-          assertDone: async (store) => assert.deepEqual(await marksIn(store), { '/a': '42' }),
-        }
-      })
-    })
+        await search(t, at(postgres.url), async (_, schema) => {
+          await postgres.sql(script.replaceAll('earlier', schema))
+          return {
+            command: (store) => store.maintenance.status(),
+            stale: { '/a': '41' },
+            assertDone: async (store) => assert.deepEqual(await marksIn(store), { '/a': '42' }),
+          }
+        })
+      },
+    )
   }
 })
 

@@ -87,6 +87,8 @@ async function mutate({ sources, concurrency }: ReturnType<typeof readArguments>
   chmodSync(scratch, 0o711)
   // With CI, a test fails if its server is not installed. If it were skipped, all mutants would survive.
   Object.assign(process.env, { TMPDIR: scratch, CI: 'true' })
+  // Stryker's copy has no history, and some tests build an earlier release.
+  process.env['GIT_DIR'] = path.resolve('.git')
   // As in .ci/test.js.
   delete process.env['NODE_EXTRA_CA_CERTS']
   const sandboxes = path.join(scratch, 'stryker')

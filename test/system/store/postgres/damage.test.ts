@@ -7,6 +7,7 @@ import { newName, open, refusal } from '../../../stores/postgres/client.ts'
 import { releasedSchema } from '../../../stores/postgres/released.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../../stores/postgres/server.ts'
 import { Replica, resumeNow, terms, token } from '../../../stores/session.ts'
+import { lackingHistory } from '../../../support/releases.ts'
 
 describe('commits are refused until a resume', { skip: WITHOUT_POSTGRES }, async () => {
   const server = await startPostgres({ after })
@@ -39,12 +40,16 @@ describe('commits are refused until a resume', { skip: WITHOUT_POSTGRES }, async
   }
 
   for (const table of ['issue_floor', 'fence']) {
-    test(`if the script of the last release has created the table ${table} again`, async (t) => {
-      const { schema, connect } = await pruned(t)
-      const script = await releasedSchema(t, '9f8180e', schema)
-      await server.sql(`DROP TABLE ${schema}.${table}; ${script}`)
-      await assertRefusedUntilResume(connect())
-    })
+    test(
+      `if the script of the last release has created the table ${table} again`,
+      { skip: lackingHistory() },
+      async (t) => {
+        const { schema, connect } = await pruned(t)
+        const script = await releasedSchema(t, '9f8180e', schema)
+        await server.sql(`DROP TABLE ${schema}.${table}; ${script}`)
+        await assertRefusedUntilResume(connect())
+      },
+    )
   }
 
   test('if the row of fence was lost', async (t) => {

@@ -8,7 +8,7 @@ import { startPostgres, WITHOUT_POSTGRES } from '../../../stores/postgres/server
 import { CLI } from '../../../support/built.ts'
 import { startUpstream, temporaryFolder, until, write } from '../../../support/harness.ts'
 import { runProgram, startProgram } from '../../../support/program.ts'
-import { releasedCli } from '../../../support/releases.ts'
+import { lackingHistory, releasedCli } from '../../../support/releases.ts'
 
 const MISMATCHED = /fence\.db and .*fence\.db-wal do not belong together/
 
@@ -50,19 +50,24 @@ const BUILDS = {
 }
 
 for (const [name, build] of Object.entries(BUILDS)) {
-  test(`a directory of ${name} that was copied again after the stop is refused`, async (t) => {
-    const { url, to, copy, stop } = await copyWhileRunning(t, await build())
-    await stop()
-    copy()
-    await assertStartRefused(t, url, to)
+  const skip = name !== 'this build' && lackingHistory()
+  test(
+    `a directory of ${name} that was copied again after the stop is refused`,
+    { skip },
+    async (t) => {
+      const { url, to, copy, stop } = await copyWhileRunning(t, await build())
+      await stop()
+      copy()
+      await assertStartRefused(t, url, to)
 
-    for (const file of ['fence.db-wal', 'history.db-wal']) rmSync(join(to, file), { force: true })
-    const { port } = await startProgram(t, url, { folder: to })
-    assert.equal((await write(port, 41)).status, 409)
-  })
+      for (const file of ['fence.db-wal', 'history.db-wal']) rmSync(join(to, file), { force: true })
+      const { port } = await startProgram(t, url, { folder: to })
+      assert.equal((await write(port, 41)).status, 409)
+    },
+  )
 
   if (name === '05c7c57') continue
-  test(`a backup of ${name} that was copied over fence.db is refused`, async (t) => {
+  test(`a backup of ${name} that was copied over fence.db is refused`, { skip }, async (t) => {
     const cli = await build()
     const { url, from, to } = await copyWhileRunning(t, cli)
     const backup = join(from, 'backup.db')
@@ -92,24 +97,28 @@ test('reset and store migrate refuse it too', { skip: WITHOUT_POSTGRES }, async 
   })
 })
 
-test('a store opens whole when this build and 0.3.0 take turns, and crash or stop', async (t) => {
-  const { url } = await startUpstream(t)
-  const folder = await temporaryFolder(t)
-  const old = await releasedCli('85e58d5')
-  const runs = [
-    [CLI, 'SIGKILL'],
-    [old, 'SIGKILL'],
-    [CLI, 'SIGTERM'],
-    [old, 'SIGTERM'],
-    [CLI, 'SIGKILL'],
-  ] as const
-  for (const [i, [cli, signal]] of runs.entries()) {
-    const proxy = await startProgram(t, url, { cli, folder })
-    for (let job = 0; job < i; job++) {
-      assert.equal((await write(proxy.port, 41, { path: `/jobs/${job}` })).status, 409)
+test(
+  'a store opens whole when this build and 0.3.0 take turns, and crash or stop',
+  { skip: lackingHistory() },
+  async (t) => {
+    const { url } = await startUpstream(t)
+    const folder = await temporaryFolder(t)
+    const old = await releasedCli('85e58d5')
+    const runs = [
+      [CLI, 'SIGKILL'],
+      [old, 'SIGKILL'],
+      [CLI, 'SIGTERM'],
+      [old, 'SIGTERM'],
+      [CLI, 'SIGKILL'],
+    ] as const
+    for (const [i, [cli, signal]] of runs.entries()) {
+      const proxy = await startProgram(t, url, { cli, folder })
+      for (let job = 0; job < i; job++) {
+        assert.equal((await write(proxy.port, 41, { path: `/jobs/${job}` })).status, 409)
+      }
+      assert.equal((await write(proxy.port, 42, { path: `/jobs/${i}` })).status, 200)
+      proxy.child.kill(signal)
+      await proxy.ended
     }
-    assert.equal((await write(proxy.port, 42, { path: `/jobs/${i}` })).status, 200)
-    proxy.child.kill(signal)
-    await proxy.ended
-  }
-})
+  },
+)

@@ -17,7 +17,7 @@ import { QUIET, raise, terms, token } from '../../../stores/session.ts'
 import { createFaultyDisk, noFaultyDisk } from '../../../support/faults/disk.ts'
 import { startUpstream, temporaryFolder, write } from '../../../support/harness.ts'
 import { startProgram } from '../../../support/program.ts'
-import { releasedCli } from '../../../support/releases.ts'
+import { lackingHistory, releasedCli } from '../../../support/releases.ts'
 import { COMMAND, runCommand } from './command.ts'
 
 const JOBS = Array.from({ length: 102 }, (_, i) => `/jobs/${i}`)
@@ -31,6 +31,7 @@ interface Scenario {
   /** The store cannot be used before the command. */
   readonly isLost?: boolean
   readonly assertDone?: (store: Store) => Promise<void>
+  readonly skip?: string | false
 }
 
 async function fill(file: string, backup?: string): Promise<void> {
@@ -76,6 +77,7 @@ const damage = (volume: string) => writeFileSync(path.join(volume, STORE), 'x'.r
 function storeOf(release: '05c7c57' | '70fe8ff', change?: string): Scenario {
   return {
     command: 'open',
+    skip: lackingHistory(),
     async prepare(t, volume) {
       const file = path.join(volume, STORE)
       rmSync(file)
@@ -139,8 +141,10 @@ describe('in SQLite', { skip: noFaultyDisk }, () => {
   const disk = createFaultyDisk('volume')
   after(() => disk.remove())
 
-  for (const [name, { command, prepare, isLost, assertDone }] of Object.entries(SCENARIOS)) {
-    test(`${name} can be killed at any sync`, async (t) => {
+  for (const [name, { command, prepare, isLost, assertDone, skip = false }] of Object.entries(
+    SCENARIOS,
+  )) {
+    test(`${name} can be killed at any sync`, { skip }, async (t) => {
       const folder = await temporaryFolder(t)
       const [original = '', volume = '', backup = ''] = ['original', 'volume', 'backup.db'].map(
         (name) => path.join(folder, name),

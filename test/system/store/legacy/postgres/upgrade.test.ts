@@ -15,7 +15,7 @@ import {
   write,
 } from '../../../../support/harness.ts'
 import { startProgram, type Started } from '../../../../support/program.ts'
-import { releasedCli } from '../../../../support/releases.ts'
+import { lackingHistory, releasedCli } from '../../../../support/releases.ts'
 import { finish, join as joinAsLeader, pruneAll } from '../../../../stores/maintenance.ts'
 import { join, newName, open, refusal, succeeds } from '../../../../stores/postgres/client.ts'
 import {
@@ -56,7 +56,7 @@ async function acquire({ port }: Started, job: number): Promise<{ lease: string;
 
 describe(
   'an upgrade from a release that opened another database',
-  { skip: WITHOUT_POSTGRES },
+  { skip: WITHOUT_POSTGRES || lackingHistory() },
   () => {
     let server: PostgresServer
     let released: string
