@@ -173,6 +173,9 @@ test('of several causes that need action, the finding names the latest', () => {
   assertEach(ofWrites, {
     '30 x 409, 10 x missing': 'action writes_refused 40/40 missing',
     '30 x missing, 3 x 500': 'action writes_failing 33/33 500',
+    '30 x 401, 10 x missing': 'action writes_refused 40/40 missing',
+    '30 x missing, 10 x forbidden': 'action writes_refused 40/40 forbidden',
+    '30 x missing, 2 x 401': 'action writes_refused 32/32 missing',
   })
 })
 

@@ -146,12 +146,12 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
   if (isHandful || 2 * countOf(failed) < countOf(recent)) return undefined
   const unbroken = isUnbroken ? withoutEndedOutages(inARow, evidence.now) : []
   const classes = groupBy(unbroken, ({ result }) => classOf(result))
-  // The remedy for an earlier class may have been applied already.
+  // The remedy for an earlier cause may have been applied already.
   const urgent = maxBy(
     classes.filter((alike) => needsAction(alike, unbroken, lastWorked >= 0, evidence)),
     (alike) => streakOf(alike).until,
   )
-  const [mostFrequent] = countReasons(urgent ?? failed)
+  const [mostFrequent] = countReasons(urgent?.slice(-REFUSALS_IN_A_ROW) ?? failed)
   return mostFrequent && { recent, reason: mostFrequent.reason, needsAction: urgent !== undefined }
 }
 
