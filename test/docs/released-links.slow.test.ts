@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { test } from 'node:test'
-import { RELEASES } from '../support/releases.ts'
+import { lackingHistory, RELEASES } from '../support/releases.ts'
 import { brokenReferences } from './references.ts'
 
 const SHOWN_TO_USERS = [
@@ -14,12 +14,18 @@ const SHOWN_TO_USERS = [
 ]
 const COMMENT = /^\s*(?:\/\/|\/?\*|#).*$/gm
 
+const skip = lackingHistory()
+
 for (const release of RELEASES) {
-  test(`every page and heading that a message, alert or dashboard of ${release} names exists`, () => {
-    const text = execFileSync('git', ['grep', '-h', '', release, '--', ...SHOWN_TO_USERS], {
-      encoding: 'utf8',
-      maxBuffer: Infinity,
-    })
-    assert.deepEqual(brokenReferences(text.replace(COMMENT, '')), [])
-  })
+  test(
+    `every page and heading that a message, alert or dashboard of ${release} names exists`,
+    { skip },
+    () => {
+      const text = execFileSync('git', ['grep', '-h', '', release, '--', ...SHOWN_TO_USERS], {
+        encoding: 'utf8',
+        maxBuffer: Infinity,
+      })
+      assert.deepEqual(brokenReferences(text.replace(COMMENT, '')), [])
+    },
+  )
 }

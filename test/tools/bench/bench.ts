@@ -6,6 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { cpus, release, totalmem } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
+import { lackingHistory } from '../../support/releases.ts'
 import { chart } from './chart.ts'
 import { compare, SITUATIONS, type Result, type SituationName } from './compare.ts'
 import { declare, features } from './features.ts'
@@ -57,6 +58,12 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
   if (isSaved && isQuick) throw new Error('a quick run is too short to be saved')
   const chosen = (Object.keys(TITLES) as Part[]).filter((part) => part === (only ?? part))
   if (chosen.length === 0) throw new Error(`there is no part ${only}`)
+  const needsRelease = chosen.some((part) => part === 'features' || part === 'shared')
+  const noHistory = needsRelease && lackingHistory()
+  if (noHistory !== false)
+    throw new Error(
+      `${noHistory}. With --only, the parts servers, declare and prune run without it`,
+    )
   // This folder is beside the compiled tests, so it is on the same disk as the checkout.
   const base = fileURLToPath(new URL('../../../bench', import.meta.url))
   const effort = isQuick ? QUICK : FULL
