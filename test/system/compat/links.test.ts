@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { test } from 'node:test'
-import { lackingHistory, RELEASES } from '../support/releases.ts'
-import { brokenReferences } from './references.ts'
+import { lackingHistory, RELEASES } from '../../support/releases.ts'
+import { brokenReferences } from '../../docs/references.ts'
 
 const SHOWN_TO_USERS = [
   'src/*.ts',
