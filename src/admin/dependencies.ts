@@ -1,26 +1,26 @@
 import type { Clock } from '../base/clock.ts'
 import type { Conditions } from '../base/conditions.ts'
 import type { Log } from '../base/log.ts'
+import type { Config } from '../config/config.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
 import type { Pruner } from './pruner.ts'
 import type { LeasableScopes } from '../core/routing/leasable.ts'
+import type { Routes } from '../core/routing/route.ts'
 import type { Store } from '../core/store/store.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
-import type { PeerClient } from './peers/client.ts'
-import type { Replies } from './peers/local.ts'
-import type { OverviewDependencies } from './queries/overview.ts'
+import type { Replicas } from './peers/client.ts'
+import type { LastingFailures } from './queries/lasting.ts'
+import type { Invocation } from './queries/launch.ts'
+import type { Marks } from './queries/marks.ts'
 import type { Reloaded } from '../diagnostics/views.ts'
 
-export interface AdminDependencies extends Pick<
-  OverviewDependencies,
-  'config' | 'routes' | 'stopping' | 'invocation'
-> {
+export interface AdminDependencies extends Replicas {
+  /** The current configuration. */
+  readonly config: () => Config
+  readonly routes: () => Routes
+  readonly invocation: Invocation | undefined
   readonly store: Store
   readonly replica: Replica
-  /** Handles queries at this replica. */
-  readonly local: Replies
-  /** The other replicas, if the store is shared. */
-  readonly others: PeerClient | undefined
   /** The scopes that routes can make. */
   readonly leasable: LeasableScopes
   readonly pruner: Pruner
@@ -28,10 +28,17 @@ export interface AdminDependencies extends Pick<
   readonly log: Log
   readonly conditions: Conditions
   readonly clock: Clock
+  readonly stopping: () => boolean
   /** Whether a stop wants load balancers to send nothing more. */
   readonly unready: () => boolean
   /** Whether the data port accepts connections. */
   readonly listening: () => boolean
   /** Reloads the configuration, as SIGHUP does. */
   readonly reload: (() => Promise<Reloaded>) | undefined
+}
+
+/** The dependencies, and the state that all requests share. */
+export interface AdminContext extends AdminDependencies {
+  readonly marks: Marks
+  readonly failures: LastingFailures
 }

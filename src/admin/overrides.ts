@@ -35,81 +35,65 @@ export interface OverridesDependencies {
 const RECORDED_WITHIN_MS = 5_000
 
 /** Raises marks and releases leases manually. With leases on, it must run at the leader. */
-export class Overrides {
-  readonly #dependencies: OverridesDependencies
+export function override(
+  dependencies: OverridesDependencies,
+  request: OverrideRequest,
+): Promise<Raised | Problem> {
+  const doing = apply(dependencies, request).catch((error: unknown) => {
+    if (!(error instanceof StoreError)) throw error
+    return { ...STORE_TIMEOUT, detail: `${capitalized(error.message)}. ${MAYBE}` }
+  })
+  return resultWithin(dependencies.clock, RECORDED_WITHIN_MS, doing, STORE_TIMEOUT)
+}
 
-  constructor(dependencies: OverridesDependencies) {
-    this.#dependencies = dependencies
+async function apply(
+  { fence, leases, scopes, history, log }: OverridesDependencies,
+  { scope: named, token, lease: meant, by }: OverrideRequest,
+): Promise<Raised | Problem> {
+  // A lease can lack a route: after a reload, or with `any-lease-name`.
+  const scope = scopes.find(named) ?? (leases?.find(named) === undefined ? undefined : named)
+  if (scope === undefined) {
+    return { title: 'There is no such scope', status: 400, detail: scopes.explain(named) }
   }
-
-  async override(request: OverrideRequest): Promise<Raised | Problem> {
-    const doing = this.#override(request).catch((error: unknown) => {
-      if (!(error instanceof StoreError)) throw error
-      return { ...STORE_TIMEOUT, detail: `${capitalized(error.message)}. ${MAYBE}` }
-    })
-    return resultWithin(this.#dependencies.clock, RECORDED_WITHIN_MS, doing, STORE_TIMEOUT)
+  const to = token === undefined ? undefined : parseToken(token)
+  if (token !== undefined && (to === undefined || nextToken(to) === undefined)) return NO_TOKEN
+  if (leases !== undefined && !(await leases.decides())) return NOT_LEADER
+  const current = leases?.find(scope)?.token
+  if (meant !== undefined && current !== undefined && current !== parseToken(meant)) {
+    const detail = `The lease of ${scope} has the token ${formatToken(current)}. Nothing was changed.`
+    return { title: 'That is not the current lease', status: 409, detail }
   }
-
-  async #override({
-    scope: named,
-    token,
-    lease: meant,
-    by,
-  }: OverrideRequest): Promise<Raised | Problem> {
-    const { fence, leases, scopes } = this.#dependencies
-    // A lease can lack a route: after a reload, or with `any-lease-name`.
-    const scope = scopes.find(named) ?? (leases?.find(named) === undefined ? undefined : named)
-    if (scope === undefined) {
-      return { title: 'There is no such scope', status: 400, detail: scopes.explain(named) }
-    }
-    const to = token === undefined ? undefined : parseToken(token)
-    if (token !== undefined && (to === undefined || nextToken(to) === undefined)) return NO_TOKEN
-    if (leases !== undefined && !(await leases.decides())) return NOT_LEADER
-    const current = leases?.find(scope)?.token
-    if (meant !== undefined && current !== undefined && current !== parseToken(meant)) {
-      const detail = `The lease of ${scope} has the token ${formatToken(current)}. Nothing was changed.`
-      return { title: 'That is not the current lease', status: 409, detail }
-    }
-    const raiser = raisedByHand(by)
-    let done: Overridden | undefined
-    if (leases !== undefined) done = await leases.override(scope, to, raiser)
-    else if (to !== undefined)
-      done = { granted: await fence.raise(scope, to, raiser), lease: undefined }
-    if (done === undefined) return noLease(scope, leases !== undefined)
-    const { granted, lease } = done
-    if (granted.isImplied) {
-      const detail = `${scope} has no mark, and a prune has made all tokens below ${formatToken(granted.token)} stale in such scopes. Nothing lowers that floor. Nothing was changed.`
-      return { title: 'The token is refused already', status: 409, detail }
-    }
-    if (to !== undefined && granted.token > to) {
-      const detail = `The mark of ${scope} is ${formatToken(granted.token)}, and only "fencing-proxy reset" lowers a mark. Tokens below it are refused already.`
-      return { title: 'The mark is higher already', status: 409, detail }
-    }
-    const asking = leases?.asking(scope).length ?? 0
-    const raised: Raised = {
-      scope,
-      mark: formatToken(granted.token),
-      from: granted.from === undefined ? null : formatToken(granted.from),
-      ...(lease !== undefined && { holder: lease.holder }),
-      asking,
-    }
-    // A repeated command changes nothing, and is not recorded.
-    if (raised.mark === raised.from && lease === undefined) return raised
-    this.#report(raised, done, to === undefined ? 'released_by_hand' : 'raised_by_hand', by)
-    return raised
+  const raiser = raisedByHand(by)
+  let done: Overridden | undefined
+  if (leases !== undefined) done = await leases.override(scope, to, raiser)
+  else if (to !== undefined)
+    done = { granted: await fence.raise(scope, to, raiser), lease: undefined }
+  if (done === undefined) return noLease(scope, leases !== undefined)
+  const { granted, lease } = done
+  if (granted.isImplied) {
+    const detail = `${scope} has no mark, and a prune has made all tokens below ${formatToken(granted.token)} stale in such scopes. Nothing lowers that floor. Nothing was changed.`
+    return { title: 'The token is refused already', status: 409, detail }
   }
-
-  #report(
-    { scope, mark, from, holder }: Raised,
-    { granted }: Overridden,
-    event: 'released_by_hand' | 'raised_by_hand',
-    by: string,
-  ): void {
-    const { history, log } = this.#dependencies
-    history.note({ event, scope, token: granted.token, mark: granted.from, holder, by })
-    const line = { event, scope, from: from ?? undefined, to: mark, holder, by }
-    log.warn(line, 'an operator has raised the mark of a scope; lower tokens are stale from now on')
+  if (to !== undefined && granted.token > to) {
+    const detail = `The mark of ${scope} is ${formatToken(granted.token)}, and only "fencing-proxy reset" lowers a mark. Tokens below it are refused already.`
+    return { title: 'The mark is higher already', status: 409, detail }
   }
+  const asking = leases?.asking(scope).length ?? 0
+  const raised: Raised = {
+    scope,
+    mark: formatToken(granted.token),
+    from: granted.from === undefined ? null : formatToken(granted.from),
+    ...(lease !== undefined && { holder: lease.holder }),
+    asking,
+  }
+  // A repeated command changes nothing, and is not recorded.
+  if (raised.mark === raised.from && lease === undefined) return raised
+  const { mark, from, holder } = raised
+  const event = to === undefined ? 'released_by_hand' : 'raised_by_hand'
+  history.note({ event, scope, token: granted.token, mark: granted.from, holder, by })
+  const line = { event, scope, from: from ?? undefined, to: mark, holder, by }
+  log.warn(line, 'an operator has raised the mark of a scope; lower tokens are stale from now on')
+  return raised
 }
 
 const MAYBE = 'The mark may have risen anyway: check the scope, and try again.'

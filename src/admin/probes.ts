@@ -1,24 +1,11 @@
 import { logFailure } from '../telemetry/failure.ts'
 import type { Log } from '../base/log.ts'
-import type { Metrics } from '../telemetry/metrics.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
 import { NO_RESPONSE } from '../core/fence/replica/health.ts'
 import { LockedError, LostMarksError, type EmbeddedStore, type Store } from '../core/store/store.ts'
 import { LASTING_MS, type Trouble, type TroubleCode } from '../diagnostics/trouble.ts'
-import type { Marks } from './queries/marks.ts'
+import type { AdminContext } from './dependencies.ts'
 import type { Problem } from '../diagnostics/views.ts'
-
-export interface ProbeDependencies {
-  readonly store: Store
-  readonly replica: Replica
-  readonly marks: Marks
-  readonly metrics: Metrics
-  readonly stopping: () => boolean
-  /** Whether a stop wants load balancers to send nothing more. */
-  readonly unready: () => boolean
-  /** Whether the data port accepts connections. */
-  readonly listening: () => boolean
-}
 
 type Probe = () => ProbeResponse | Promise<ProbeResponse>
 
@@ -34,10 +21,10 @@ export interface ProbeResponse {
  * Neither `/healthz` nor `/readyz` waits for the store. After a failed probe, Kubernetes stops routing to the API
  * or kills the proxy. Neither fixes a disk, and both would also stop reads.
  */
-export function createProbes(dependencies: ProbeDependencies): ReadonlyMap<string, Probe> {
-  const { store, replica, metrics, unready, listening } = dependencies
+export function createProbes(context: AdminContext): ReadonlyMap<string, Probe> {
+  const { store, replica, metrics, unready, listening } = context
   return new Map<string, Probe>([
-    ['/healthz', () => json(200, { status: 'ok', trouble: problemOf(dependencies)?.text })],
+    ['/healthz', () => json(200, { status: 'ok', trouble: problemOf(context)?.text })],
     [
       '/readyz',
       () => {
@@ -49,7 +36,7 @@ export function createProbes(dependencies: ProbeDependencies): ReadonlyMap<strin
           const reason = replica.status.lastError.message
           return json(503, { status: 'waiting for the store', reason })
         }
-        return json(200, { status: 'ready', trouble: problemOf(dependencies)?.text })
+        return json(200, { status: 'ready', trouble: problemOf(context)?.text })
       },
     ],
     [
@@ -71,11 +58,7 @@ export function isEmbedded(store: Store): store is EmbeddedStore {
 }
 
 /** Why the proxy currently refuses some requests, if it does. */
-export function problemOf({
-  stopping,
-  replica,
-  marks,
-}: Pick<ProbeDependencies, 'stopping' | 'replica' | 'marks'>): Trouble | undefined {
+export function problemOf({ stopping, replica, marks }: AdminContext): Trouble | undefined {
   if (stopping()) return { code: 'stop', text: 'the proxy is stopping, and refuses new requests' }
   const { trouble: text, isSlow } = marks
   if (text === undefined) return storeTroubleOf(replica)

@@ -13,7 +13,7 @@ import { acceptJson, schemaError } from '../http/json-api.ts'
 import { HistoryError, type HistoryQuery } from '../diagnostics/history/history.ts'
 import type { Log } from '../base/log.ts'
 import { StoreError } from '../core/store/store.ts'
-import type { AdminDependencies } from './dependencies.ts'
+import type { AdminContext } from './dependencies.ts'
 import { createBackup } from './backup.ts'
 import { describeLaunch } from './queries/launch.ts'
 import { describeUnowned } from '../diagnostics/diagnosis/refusals.ts'
@@ -22,11 +22,11 @@ import type { AdminListeners } from './listeners.ts'
 import { isLocalRequest } from './loopback.ts'
 import { joinTroubles, rowOf } from './queries/compose.ts'
 import { searchHistory, trySearchHistory } from './queries/history.ts'
-import { overviewOf, type OverviewDependencies } from './queries/overview.ts'
+import { overviewOf } from './queries/overview.ts'
 import { PAGE_HEADERS, type PageFile } from './page.ts'
 import { isEmbedded, reportFailure } from './probes.ts'
 import { startPrune, type PruneBody } from './prune.ts'
-import { Scopes, type ListQuery } from './queries/scopes.ts'
+import { listScopes, viewFirst, type ListQuery } from './queries/scopes.ts'
 import {
   HISTORY,
   LIST,
@@ -47,12 +47,11 @@ import { MOST_ENTRIES, TROUBLE_HEADER, type Problem, type ScopeRow } from '../di
  * socket.
  */
 export async function createRoutes(
-  dependencies: AdminDependencies,
-  { marks, failures }: Pick<OverviewDependencies, 'marks' | 'failures'>,
+  context: AdminContext,
   listeners: Pick<AdminListeners, 'isFromSocket'>,
   page: ReadonlyMap<string, PageFile>,
 ): Promise<RequestListener> {
-  const { store, replica, local, others, leasable, log } = dependencies
+  const { store, replica, marks, local, others, leasable, log } = context
   let listener: RequestListener = () => undefined
   const app = fastify({
     logger: false,
@@ -66,7 +65,6 @@ export async function createRoutes(
       return createServer()
     },
   })
-  const scopes = new Scopes({ marks, local, others, settlingMs: () => replica.status.settlingMs })
   setErrorHandler(app, log)
   acceptJson(app, log)
   app.addHook('preValidation', ({ body }, _reply, done) => done(inexactNumberIn(body)))
@@ -81,7 +79,7 @@ export async function createRoutes(
     else void refuse(reply, ONLY_HERE)
   }
   const hereOrLegacy: onRequestHookHandler = ({ raw }, reply, done) => {
-    if (isHere(raw) || dependencies.config().legacy.includes('remote-scopes')) done()
+    if (isHere(raw) || context.config().legacy.includes('remote-scopes')) done()
     else void refuse(reply, { ...ONLY_HERE, hint: LEGACY_HINTS['remote-scopes'] })
   }
   const onlySocket: onRequestHookHandler = ({ raw }, reply, done) => {
@@ -111,9 +109,9 @@ export async function createRoutes(
   /** Other hosts get no history and no client addresses. */
   const findScope = async (named: string, isLocal: boolean): Promise<ScopeRow | Problem> => {
     const rooted = `/${named}`
-    const { view, troubles } = await scopes.first([named, rooted])
+    const { view, troubles } = await viewFirst(context, [named, rooted])
     if (!isLocal) return view === undefined ? noSuchScope(named, await meantBy(named)) : rowOf(view)
-    const recall = (scope: string) => trySearchHistory(dependencies, { scope, limit: MOST_ENTRIES })
+    const recall = (scope: string) => trySearchHistory(context, { scope, limit: MOST_ENTRIES })
     let found = await recall(view?.scope ?? named)
     if (view === undefined && found.entries.length === 0) found = await recall(rooted)
     const trouble = joinTroubles([...troubles, ...found.troubles])
@@ -124,7 +122,7 @@ export async function createRoutes(
       lowest === undefined
         ? []
         : [`Since store resume, tokens need generation ${lowest} or higher.`]
-    const [config, { invocation }] = [dependencies.config(), dependencies]
+    const [config, { invocation }] = [context.config(), context]
     const launch = invocation && describeLaunch(invocation, config)
     const refused = describeUnowned(known, { leases: config.leases !== undefined, launch })
     return noSuchScope(named, await meantBy(named), [...needs, ...refused])
@@ -133,13 +131,13 @@ export async function createRoutes(
   // For this machine.
 
   app.get('/overview', { onRequest: onlyHere, schema: PLAIN_GET }, (request) =>
-    withLimit(request, () => overviewOf({ ...dependencies, scopes, marks, failures })),
+    withLimit(request, () => overviewOf(context)),
   )
 
   app.get<{ Querystring: ListQuery }>(
     '/scopes',
     { onRequest: hereOrLegacy, schema: LIST },
-    (request) => withLimit(request, () => scopes.list(request.query)),
+    (request) => withLimit(request, () => listScopes(context, request.query)),
   )
 
   // The scope may be percent-encoded or not, and may lack its leading slash.
@@ -158,9 +156,7 @@ export async function createRoutes(
     { onRequest: onlyHere, schema: HISTORY, preValidation: dropUnknownEvents },
     async (request, reply) => {
       const query = toHistoryQuery(request.query)
-      const { entries, troubles } = await withLimit(request, () =>
-        searchHistory(dependencies, query),
-      )
+      const { entries, troubles } = await withLimit(request, () => searchHistory(context, query))
       const trouble = joinTroubles(troubles)
       if (trouble !== undefined) reply.header(TROUBLE_HEADER, encodeURIComponent(trouble))
       return entries
@@ -170,7 +166,7 @@ export async function createRoutes(
   // For the socket.
 
   const override = async (request: OverrideRequest, reply: FastifyReply) => {
-    const decidesHere = dependencies.config().leases === undefined || replica.isLeading
+    const decidesHere = context.config().leases === undefined || replica.isLeading
     const done =
       others === undefined || decidesHere
         ? await local.override(request)
@@ -186,7 +182,7 @@ export async function createRoutes(
     '/raise',
     { onRequest: onlySocket, schema: RAISE },
     ({ body }, reply) => {
-      const { max } = dependencies.config().token
+      const { max } = context.config().token
       if (max === undefined || (parseToken(body.token ?? '') ?? max) <= max)
         return override(body, reply)
       const detail = `token.max is ${formatToken(max)}, so no owner could write again. Nothing was changed.`
@@ -197,18 +193,18 @@ export async function createRoutes(
     '/prune',
     { onRequest: onlySocket, schema: PRUNE },
     ({ body }, reply) => {
-      const lines = startPrune(dependencies, body)
+      const lines = startPrune(context, body)
       return 'status' in lines
         ? refuse(reply, lines)
         : reply.type('application/x-ndjson').send(lines)
     },
   )
   app.post('/reload', { onRequest: onlySocket, schema: RELOAD }, (_request, reply) =>
-    dependencies.reload === undefined ? refuse(reply, NO_RELOAD) : dependencies.reload(),
+    context.reload === undefined ? refuse(reply, NO_RELOAD) : context.reload(),
   )
   app.get('/backup', { onRequest: onlySocket, schema: PLAIN_GET }, async (_request, reply) => {
     if (!isEmbedded(store)) return refuse(reply, SHARED_STORE)
-    const { size, content } = await createBackup(store, dependencies.config().data)
+    const { size, content } = await createBackup(store, context.config().data)
     return reply.type('application/vnd.sqlite3').header('Content-Length', size).send(content)
   })
 

@@ -28,9 +28,9 @@ export interface Admin {
 /** The admin port and the admin socket. */
 export function createAdmin(dependencies: AdminDependencies): Admin {
   const { store, log, conditions, clock } = dependencies
-  const marks = new Marks(store, clock)
   const failures = new LastingFailures(clock)
-  const probes = createProbes({ ...dependencies, marks })
+  const context = { ...dependencies, marks: new Marks(store, clock), failures }
+  const probes = createProbes(context)
   const listeners = new AdminListeners((req, res) => {
     void respond(req, res).catch((error: unknown) => {
       const problem = reportFailure(log, error)
@@ -47,12 +47,9 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
     const isRead = req.method === 'GET' || req.method === 'HEAD'
     const path = withoutOrigin(req.url ?? '').replace(/\?.*/s, '')
     const probe = isRead ? probes.get(path) : undefined
-    if (probe !== undefined) send(res, await probe())
-    else
-      (await (routes ??= createRoutes(dependencies, { marks, failures }, listeners, page)))(
-        req,
-        res,
-      )
+    if (probe !== undefined) return send(res, await probe())
+    const handle = await (routes ??= createRoutes(context, listeners, page))
+    handle(req, res)
   }
 
   return {
@@ -68,14 +65,9 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
         const message = failsBuffers
           ? `${NO_COMMANDS}, and large uploads with buffer get 503, because the data directory cannot be written: make ${data} writable for this user, or set data to another directory`
           : NO_COMMANDS
-        conditions.raise(
-          'adminSocketMissing',
-          { event: 'admin_socket_missing', err: error },
-          message,
-          {
-            cause: `${message} (${messageOf(error)})`,
-          },
-        )
+        const line = { event: 'admin_socket_missing', err: error }
+        const cause = `${message} (${messageOf(error)})`
+        conditions.raise('adminSocketMissing', line, message, { cause })
       }
     },
     reopenSocket: () => listeners.reopenSocket(dependencies.config().data),

@@ -28,8 +28,8 @@ export interface ScopeRow {
   readonly waiting: number
   readonly settlingUntil: string | null
   /** Who has the lease. */
-  readonly holder?: string
-  readonly leasedUntil?: string
+  readonly holder?: string | undefined
+  readonly leasedUntil?: string | undefined
 }
 
 /** `GET /scopes/{scope}`: all that is known about one scope. */

@@ -1,10 +1,8 @@
 /** Constructs the components and connects them. `lifecycle.ts` starts and stops them. */
 import { countFindings } from '../diagnostics/findings/conclude.ts'
-import { Overrides } from '../admin/overrides.ts'
 import { PeerClient } from '../admin/peers/client.ts'
 import { PeerEndpoint } from '../admin/peers/endpoint.ts'
-import { LiveScopes } from '../admin/peers/live.ts'
-import { Local } from '../admin/peers/local.ts'
+import { createLocal } from '../admin/peers/local.ts'
 import { isEmbedded, reportStore, storeTroubleOf } from '../admin/probes.ts'
 import { createAdmin } from '../admin/server.ts'
 import type { Invocation } from '../admin/queries/launch.ts'
@@ -286,12 +284,11 @@ function createAdminApi(
   host: Host,
   listening: () => boolean,
 ) {
-  const { settings, clock, store, isShared, replica, barrier, fence, seals, scopes } = core
+  const { settings, clock, store, isShared, replica, seals, scopes } = core
   const { metrics, log, conditions, history, recorder } = telemetry
   const config = () => settings.current.config
   const leases = leasing?.leases
   const pruner = createPruner(core, telemetry)
-  const overrides = new Overrides({ fence, leases, scopes, history, log, clock })
   const recording = new Recording({
     recorder,
     history,
@@ -306,8 +303,7 @@ function createAdminApi(
     ...reportStore(storeTroubleOf(replica)),
     fencing: reportFencing(settings.current.fencing, performance.now()),
   })
-  const live = new LiveScopes(barrier, replica.status, leases, clock)
-  const local = new Local(live, history, overrides, report, clock)
+  const local = createLocal({ ...core, sessions: replica.status, leases, history, log, report })
   const peerClient = isShared ? new PeerClient(replica.status, seals) : undefined
   const peerEndpoints = isShared ? [new PeerEndpoint(seals, replica.status, local, clock)] : []
   const admin = createAdmin({

@@ -1,3 +1,4 @@
+import { messageOf } from '../../base/errors.ts'
 import type { ServerTls } from '../../http/net/certificate.ts'
 import { ReplicaAgent } from '../../http/net/replica-agent.ts'
 import type { ReplicaStatus } from '../../core/fence/replica/status.ts'
@@ -21,7 +22,14 @@ export interface Reply<T> {
   readonly response: T
 }
 
-export interface Asked<T> {
+export interface Replicas {
+  /** Handles queries at this replica. */
+  readonly local: Replies
+  /** The other replicas, if the store is shared. */
+  readonly others: PeerClient | undefined
+}
+
+interface Asked<T> {
   readonly replies: readonly Reply<T>[]
   /** The other replicas, with their errors. */
   readonly others: readonly ReplicaView[]
@@ -42,14 +50,11 @@ const DONE_WITHIN_MS = 7_000
 
 /** Queries this replica and, if the store is shared, all others. Rejects only if the local query fails. */
 export async function askAll<Q extends keyof Replies>(
-  local: Replies,
-  others: PeerClient | undefined,
+  { local, others }: Replicas,
   operation: Q,
   args: Args<Q>,
 ): Promise<Asked<PeerResponse<Q>>> {
-  const ask = local[operation].bind(local) as (
-    args: Args<Q>,
-  ) => PeerResponse<Q> | Promise<PeerResponse<Q>>
+  const ask = local[operation] as (args: Args<Q>) => PeerResponse<Q> | Promise<PeerResponse<Q>>
   const [response, asked] = await Promise.all([ask(args), others?.ask(operation, args)])
   const own = { replica: undefined, response }
   return { replies: [own, ...(asked?.replies ?? [])], others: asked?.others ?? [] }
@@ -132,9 +137,7 @@ export class PeerClient {
       return await Promise.race([silence, this.#exchange(address, operation, args, signal)])
     } catch (error) {
       if (error instanceof StoreError) return { trouble: NO_KEY }
-      return {
-        trouble: `cannot be reached (${error instanceof Error ? error.message : 'no reason'})`,
-      }
+      return { trouble: `cannot be reached (${messageOf(error)})` }
     } finally {
       clearTimeout(timer)
     }

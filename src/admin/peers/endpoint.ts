@@ -1,5 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { text } from 'node:stream/consumers'
 import { resultWithin, type Clock } from '../../base/clock.ts'
 import { HistoryError } from '../../diagnostics/history/history.ts'
 import type { Endpoint, EndpointReport, EndpointRequest } from '../../http/endpoint.ts'
@@ -102,23 +103,15 @@ export class PeerEndpoint implements Endpoint {
   }
 
   #read(req: IncomingMessage): Promise<string | undefined> {
-    const reading = async () => {
-      const chunks: Buffer[] = []
-      try {
-        for await (const chunk of req) chunks.push(chunk as Buffer)
-      } catch {
-        // The other replica has disconnected.
-        return undefined
-      }
-      return Buffer.concat(chunks).toString()
-    }
-    return resultWithin(this.#clock, WITHIN_MS, reading(), undefined)
+    // It rejects if the other replica has disconnected.
+    const reading = text(req).catch(() => undefined)
+    return resultWithin(this.#clock, WITHIN_MS, reading, undefined)
   }
 
   /** As JSON: `{ answer }`, or `{ trouble }` if there is none. */
   async #reply(operation: keyof Replies, args: unknown): Promise<string> {
     // The request is signed by a replica, so its types are trusted.
-    const reply = this.#replies[operation].bind(this.#replies) as (args: unknown) => unknown
+    const reply = this.#replies[operation] as (args: unknown) => unknown
     try {
       return JSON.stringify({ answer: await reply(args) })
     } catch (error) {

@@ -1,3 +1,4 @@
+/** A read-only view of the barrier, the waits for silent sessions, and the leases. */
 import type { Clock } from '../../base/clock.ts'
 import type { Barrier } from '../../core/fence/barrier.ts'
 import type { ReplicaStatus } from '../../core/fence/replica/status.ts'
@@ -38,142 +39,133 @@ const LONG_MS = 5_000
  */
 const MAX_PATH = 300
 
-type SilentSessions = Pick<ReplicaStatus, 'settlingMsIn' | 'settlingScopes'>
+export interface LiveSources {
+  readonly barrier: Barrier
+  readonly sessions: Pick<ReplicaStatus, 'settlingMsIn' | 'settlingScopes'>
+  readonly leases: Leases | undefined
+  readonly clock: Clock
+}
 
-/** A read-only view of the barrier, the waits for silent sessions, and the leases. */
-export class LiveScopes {
-  readonly #barrier: Barrier
-  readonly #replica: SilentSessions
-  readonly #leases: Leases | undefined
-  readonly #clock: Clock
-
-  constructor(barrier: Barrier, replica: SilentSessions, leases: Leases | undefined, clock: Clock) {
-    this.#barrier = barrier
-    this.#replica = replica
-    this.#leases = leases
-    this.#clock = clock
+/** The first `limit` scopes in their order. */
+export function findLive(
+  sources: LiveSources,
+  { which, prefix, after, text, limit }: Search,
+): string[] {
+  const found = new Set<string>()
+  const first = () => [...found].sort(compareScopes).slice(0, limit)
+  let last: string | undefined
+  for (const scope of scopesOf(sources, which)) {
+    if (!scope.startsWith(prefix)) continue
+    if (after !== undefined && compareScopes(scope, after) <= 0) continue
+    if (last !== undefined && compareScopes(scope, last) > 0) continue
+    if (text !== undefined && !isNamed(sources, scope, text)) continue
+    found.add(scope)
+    if (found.size < 2 * limit) continue
+    // There may be a hundred thousand leases, and sorting them all would take long.
+    const kept = first()
+    last = kept.at(-1)
+    found.clear()
+    for (const one of kept) found.add(one)
   }
+  return first()
+}
 
-  /** The first `limit` scopes in their order. */
-  find({ which, prefix, after, text, limit }: Search): string[] {
-    const found = new Set<string>()
-    const first = () => [...found].sort(compareScopes).slice(0, limit)
-    let last: string | undefined
-    for (const scope of this.#all(which)) {
-      if (!scope.startsWith(prefix)) continue
-      if (after !== undefined && compareScopes(scope, after) <= 0) continue
-      if (last !== undefined && compareScopes(scope, last) > 0) continue
-      if (text !== undefined && !this.#isNamed(scope, text)) continue
-      found.add(scope)
-      if (found.size < 2 * limit) continue
-      // There may be a hundred thousand leases, and sorting them all would take long.
-      const kept = first()
-      last = kept.at(-1)
-      found.clear()
-      for (const one of kept) found.add(one)
-    }
-    return first()
-  }
-
-  *#all(which: Search['which']): Iterable<string> {
-    if (which === 'held') yield* this.#leases?.heldScopes() ?? []
-    else {
-      yield* this.#leases?.wantedScopes() ?? []
-      if (which === 'busy') yield* this.#replica.settlingScopes()
-      const sentBefore = which === 'busy' ? this.#clock.now() - LONG_MS : -Infinity
-      for (const scope of this.#barrier.busyScopes(sentBefore)) {
-        const { writes, waits, settling } = this.#barrier.state(scope)
-        const isBusy = settling.length > 0 || writes.some(mayNeedAttention)
-        if (waits.length > 0 || (which === 'busy' && isBusy)) yield scope
-      }
+function* scopesOf(
+  { barrier, sessions, leases, clock }: LiveSources,
+  which: Search['which'],
+): Iterable<string> {
+  if (which === 'held') yield* leases?.heldScopes() ?? []
+  else {
+    yield* leases?.wantedScopes() ?? []
+    if (which === 'busy') yield* sessions.settlingScopes()
+    const sentBefore = which === 'busy' ? clock.now() - LONG_MS : -Infinity
+    for (const scope of barrier.busyScopes(sentBefore)) {
+      const { writes, waits, settling } = barrier.state(scope)
+      const isBusy = settling.length > 0 || writes.some(mayNeedAttention)
+      if (waits.length > 0 || (which === 'busy' && isBusy)) yield scope
     }
   }
+}
 
-  #isNamed(scope: string, text: string): boolean {
-    const holder = this.#leases?.find(scope)?.holder ?? ''
-    return [scope, holder].some((name) => name.toLowerCase().includes(text))
-  }
+function isNamed({ leases }: LiveSources, scope: string, text: string): boolean {
+  const holder = leases?.find(scope)?.holder ?? ''
+  return [scope, holder].some((name) => name.toLowerCase().includes(text))
+}
 
-  /** The state of these scopes. Omits idle ones. */
-  read(scopes: readonly string[]): Live[] {
-    return scopes.flatMap((scope) => this.#read(scope) ?? [])
-  }
-
-  #read(scope: string): Live | undefined {
-    const { writes, waits, settling } = this.#barrier.state(scope)
-    const lease = this.#leases?.find(scope)
-    const asking = this.#leases?.asking(scope) ?? []
-    const all = [...writes, ...waits.map(({ write }) => write), ...settling]
-    const elsewhereMs = this.#replica.settlingMsIn(scope)
-    const isIdle = all.length === 0 && lease === undefined && asking.length === 0
-    if (isIdle && elsewhereMs === 0) return undefined
-    const tokens = [...all, ...(lease === undefined ? [] : [lease])].map(({ token }) => token)
-    // There may be more writes than a call can have arguments.
-    const newest = tokens.reduce<Token | undefined>((a, b) => highest(a, b), undefined)
-    return {
-      scope,
-      newest: newest === undefined ? undefined : formatToken(newest),
-      ...(lease !== undefined && { lease: this.#describeLease(lease) }),
-      ...(elsewhereMs > 0 && {
-        settlingElsewhereUntil: this.#timeOf(this.#clock.now() + elsewhereMs),
-      }),
-      asking: asking.map(({ holder, askedAt }) => ({ holder, since: this.#timeOf(askedAt) })),
-      writes: writes.flatMap((write) => this.#describe(write, write.sentAt)),
-      waits: waits.flatMap(({ write, since }) => this.#describe(write, since)),
-      settling: settling.map(({ token, until }) => ({
-        token: formatToken(token),
-        until: this.#timeOf(until),
-      })),
-    }
-  }
-
-  #describeLease({ holder, token, ttlMs, grantedAt, until }: Lease): LeaseView {
-    return {
-      holder,
+/** Undefined if the scope is idle. */
+export function readLive(sources: LiveSources, scope: string): Live | undefined {
+  const { barrier, sessions, leases, clock } = sources
+  const { writes, waits, settling } = barrier.state(scope)
+  const lease = leases?.find(scope)
+  const asking = leases?.asking(scope) ?? []
+  const all = [...writes, ...waits.map(({ write }) => write), ...settling]
+  const elsewhereMs = sessions.settlingMsIn(scope)
+  const isIdle = all.length === 0 && lease === undefined && asking.length === 0
+  if (isIdle && elsewhereMs === 0) return undefined
+  const tokens = [...all, ...(lease === undefined ? [] : [lease])].map(({ token }) => token)
+  // There may be more writes than a call can have arguments.
+  const newest = tokens.reduce<Token | undefined>((a, b) => highest(a, b), undefined)
+  return {
+    scope,
+    newest: newest === undefined ? undefined : formatToken(newest),
+    ...(lease !== undefined && { lease: describeLease(clock, lease) }),
+    ...(elsewhereMs > 0 && { settlingElsewhereUntil: timeOf(clock, clock.now() + elsewhereMs) }),
+    asking: asking.map(({ holder, askedAt }) => ({ holder, since: timeOf(clock, askedAt) })),
+    writes: writes.flatMap((write) => describeWrite(sources, write, write.sentAt)),
+    waits: waits.flatMap(({ write, since }) => describeWrite(sources, write, since)),
+    settling: settling.map(({ token, until }) => ({
       token: formatToken(token),
-      ttlMs,
-      since: this.#timeOf(grantedAt),
-      heardAt: this.#timeOf(Math.max(grantedAt, until - ttlMs)),
-      until: this.#timeOf(until),
-    }
+      until: timeOf(clock, until),
+    })),
   }
+}
 
-  /** Returns nothing for a lease request at the barrier, which is listed in `asking`. */
-  #describe(write: Write, since: number): WriteView[] {
-    const { token, sender, exchange, request } = write
-    if (sender === undefined) return []
-    const { requestId, method, path, remote, client, traceId } = sender()
-    const { endsBy, silentSince } = exchange ?? {}
-    const settleMs = exchange && request?.settle.afterEndMs
-    const waitsIn = this.#blockedPartOf(write)?.scope
-    return [
-      {
-        token: formatToken(token),
-        method,
-        path: path.slice(0, MAX_PATH),
-        requestId,
-        remote,
-        ...(client !== undefined && { client }),
-        ...(traceId !== undefined && { traceId }),
-        since: this.#timeOf(Math.min(since, this.#clock.now())),
-        silentSince: silentSince === undefined ? null : this.#timeOf(silentSince),
-        ...(endsBy !== undefined && { endsBy: this.#timeOf(endsBy) }),
-        ...(settleMs !== undefined && { settleMs }),
-        ...(waitsIn !== undefined && { waitsIn }),
-      },
-    ]
+function describeLease(clock: Clock, { holder, token, ttlMs, grantedAt, until }: Lease): LeaseView {
+  return {
+    holder,
+    token: formatToken(token),
+    ttlMs,
+    since: timeOf(clock, grantedAt),
+    heardAt: timeOf(clock, Math.max(grantedAt, until - ttlMs)),
+    until: timeOf(clock, until),
   }
+}
 
-  /** If only another scope keeps a write waiting: its part there. */
-  #blockedPartOf(write: Write): Write | undefined {
-    const isBlocked = (part: Write) => this.#barrier.check(part) === 'blocked'
-    return isBlocked(write) ? undefined : write.parts?.find(isBlocked)
-  }
+/** Returns nothing for a lease request at the barrier, which is listed in `asking`. */
+function describeWrite({ barrier, clock }: LiveSources, write: Write, since: number): WriteView[] {
+  const { token, sender, exchange, request } = write
+  if (sender === undefined) return []
+  const { requestId, method, path, remote, client, traceId } = sender()
+  const { endsBy, silentSince } = exchange ?? {}
+  const settleMs = exchange && request?.settle.afterEndMs
+  const waitsIn = blockedPartOf(barrier, write)?.scope
+  return [
+    {
+      token: formatToken(token),
+      method,
+      path: path.slice(0, MAX_PATH),
+      requestId,
+      remote,
+      ...(client !== undefined && { client }),
+      ...(traceId !== undefined && { traceId }),
+      since: timeOf(clock, Math.min(since, clock.now())),
+      silentSince: silentSince === undefined ? null : timeOf(clock, silentSince),
+      ...(endsBy !== undefined && { endsBy: timeOf(clock, endsBy) }),
+      ...(settleMs !== undefined && { settleMs }),
+      ...(waitsIn !== undefined && { waitsIn }),
+    },
+  ]
+}
 
-  /** The wall-clock time at which the monotonic clock reads `at`. */
-  #timeOf(at: number): string {
-    return new Date(Date.now() + at - this.#clock.now()).toISOString()
-  }
+/** If only another scope keeps a write waiting: its part there. */
+function blockedPartOf(barrier: Barrier, write: Write): Write | undefined {
+  const isBlocked = (part: Write) => barrier.check(part) === 'blocked'
+  return isBlocked(write) ? undefined : write.parts?.find(isBlocked)
+}
+
+/** The wall-clock time at which the monotonic clock reads `at`. */
+function timeOf(clock: Clock, at: number): string {
+  return new Date(Date.now() + at - clock.now()).toISOString()
 }
 
 /** The owner's WebSockets, uploads and streams are ordinary work. Thousands of them must not displace the waits. */

@@ -1,4 +1,5 @@
 /** Builds views from the responses of the store and all replicas. Pure. */
+import { groupsByKey } from '../../base/lists.ts'
 import { parseRaiser } from '../../core/store/metadata.ts'
 import type { HistoryEntry } from '../../diagnostics/history/history.ts'
 import type { MarkRow } from '../../core/store/store.ts'
@@ -19,28 +20,19 @@ export function viewsOf(
   replies: readonly Reply<readonly Live[]>[],
   history: readonly HistoryEntry[],
 ): ScopeView[] {
-  const live = new Map<string, Live[]>()
-  for (const { replica, response } of replies) {
-    for (const one of response) add(live, one.scope, replica === undefined ? one : at(replica, one))
-  }
-  const entries = new Map<string, HistoryEntry[]>()
-  for (const entry of history) if (entry.scope !== undefined) add(entries, entry.scope, entry)
+  const live = groupsByKey(replies.flatMap(withReplica), ({ scope }) => scope)
+  const entries = groupsByKey(history, ({ scope }) => scope)
   return scopes.flatMap((scope) => {
     const view = viewOf(scope, rows?.get(scope), live.get(scope) ?? [])
     return view === undefined ? [] : [{ ...view, history: entries.get(scope) ?? [] }]
   })
 }
 
-function add<T>(lists: Map<string, T[]>, key: string, one: T): void {
-  const list = lists.get(key)
-  if (list === undefined) lists.set(key, [one])
-  else list.push(one)
-}
-
-/** Labels each write with its replica. */
-function at(replica: string, live: Live): Live {
-  const there = (write: WriteView) => ({ ...write, replica })
-  return { ...live, writes: live.writes.map(there), waits: live.waits.map(there) }
+/** Labels each write of another replica with that replica. */
+function withReplica({ replica, response }: Reply<readonly Live[]>): readonly Live[] {
+  if (replica === undefined) return response
+  const label = (writes: readonly WriteView[]) => writes.map((write) => ({ ...write, replica }))
+  return response.map((live) => ({ ...live, writes: label(live.writes), waits: label(live.waits) }))
 }
 
 function viewOf(
@@ -87,16 +79,7 @@ function latest(times: readonly string[]): string | undefined {
 /** Reduces a view to a list row. */
 export function rowOf(view: ScopeView): ScopeRow {
   const { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil } = view
-  return {
-    scope,
-    mark,
-    raisedAt,
-    inFlight,
-    waiting,
-    settlingUntil,
-    ...(holder !== undefined && { holder }),
-    ...(leasedUntil !== undefined && { leasedUntil }),
-  }
+  return { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil }
 }
 
 /** Merges the histories of all replicas, newest first. */
@@ -121,9 +104,8 @@ export function withHolders(
   known: readonly HistoryEntry[] = entries,
 ): HistoryEntry[] {
   const keyOf = ({ scope, token }: HistoryEntry) => JSON.stringify([scope, token])
-  const leases = new Map<string, HistoryEntry[]>()
   const oldestFirst = known.filter(namesHolder).sort((a, b) => Date.parse(a.at) - Date.parse(b.at))
-  for (const entry of oldestFirst) add(leases, keyOf(entry), entry)
+  const leases = groupsByKey(oldestFirst, keyOf)
   return entries.map((entry) => {
     if (!lacksHolder(entry)) return entry
     // After a reset, a token may have been granted twice.

@@ -4,17 +4,10 @@ import {
   type HistoryEntry,
   type HistoryQuery,
 } from '../../diagnostics/history/history.ts'
-import { askAll, type PeerClient } from '../peers/client.ts'
-import type { Replies } from '../peers/local.ts'
+import { askAll, type Replicas } from '../peers/client.ts'
 import { historyOf, lacksHolder, troublesOf, withHolders } from './compose.ts'
 
-interface Replicas {
-  readonly local: Replies
-  /** The other replicas, if the store is shared. */
-  readonly others: PeerClient | undefined
-}
-
-export interface Found {
+interface Found {
   /** The newest first. */
   readonly entries: readonly HistoryEntry[]
   /** Why entries may be missing. */
@@ -30,7 +23,7 @@ const CLOCK_SKEW_MS = 60_000
 
 /** Rejects with a `HistoryError` if this replica's own history cannot be read. */
 export async function searchHistory(replicas: Replicas, query: HistoryQuery): Promise<Found> {
-  const { replies, others } = await askAll(replicas.local, replicas.others, 'history', query)
+  const { replies, others } = await askAll(replicas, 'history', query)
   const entries = historyOf(replies).slice(0, query.limit)
   return { entries: await addHolders(replicas, entries), troubles: troublesOf(others) }
 }
@@ -62,7 +55,7 @@ async function addHolders(replicas: Replicas, entries: HistoryEntry[]): Promise<
 
 /** The last grants before these writes. Finds none if the history fails. */
 async function findGrants(
-  { local, others }: Replicas,
+  replicas: Replicas,
   writes: readonly HistoryEntry[],
 ): Promise<HistoryEntry[]> {
   const [scope, ...otherScopes] = new Set(writes.map((write) => write.scope))
@@ -73,7 +66,7 @@ async function findGrants(
     limit: MAX_GRANTS,
   }
   try {
-    return historyOf((await askAll(local, others, 'history', query)).replies)
+    return historyOf((await askAll(replicas, 'history', query)).replies)
   } catch (error) {
     if (!(error instanceof HistoryError)) throw error
     return []

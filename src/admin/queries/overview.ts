@@ -1,16 +1,15 @@
 /** Gathers the evidence for `GET /overview`, from the store, the history and all replicas. */
 import { NIGHTLY_MS } from '../../base/duration.ts'
-import type { Log } from '../../base/log.ts'
 import { version } from '../../base/version.ts'
-import { formatUpstream, type Config } from '../../config/config.ts'
+import { formatUpstream } from '../../config/config.ts'
 import { longestWaitMs } from '../../config/settle.ts'
-import type { Routes } from '../../core/routing/route.ts'
 import {
   HistoryError,
   SlowHistoryError,
   type HistoryEntry,
   type HistoryEvent,
 } from '../../diagnostics/history/history.ts'
+import { LEASE_ENDS } from '../../diagnostics/diagnosis/entries.ts'
 import { highMarkOf, suspectsIn } from '../../diagnostics/diagnosis/high-mark.ts'
 import { conclude } from '../../diagnostics/findings/conclude.ts'
 import type { Evidence, ReplicaReport } from '../../diagnostics/findings/evidence.ts'
@@ -18,30 +17,14 @@ import { listDeclaredNames } from '../../diagnostics/findings/topics/names.ts'
 import { countRefused, createRouteTable } from '../../diagnostics/findings/route-table.ts'
 import { failuresIn } from '../../diagnostics/findings/topics/sources.ts'
 import { classifyStale, isUndoneBy } from '../../diagnostics/findings/wrong-marks.ts'
-import { askAll, type PeerClient } from '../peers/client.ts'
-import type { Replies } from '../peers/local.ts'
-import { problemOf, reportFailure, reportStore, type ProbeDependencies } from '../probes.ts'
+import type { AdminContext } from '../dependencies.ts'
+import { askAll } from '../peers/client.ts'
+import { problemOf, reportFailure, reportStore } from '../probes.ts'
 import { MOST_BUSY, type Overview, type ScopeView } from '../../diagnostics/views.ts'
-import { withHolders } from './compose.ts'
-import type { LastingFailures } from './lasting.ts'
-import { describeLaunch, type Invocation } from './launch.ts'
+import { historyOf, withHolders } from './compose.ts'
+import { describeLaunch } from './launch.ts'
 import { condense, MAX_RECENT } from './recent.ts'
-import type { Scopes } from './scopes.ts'
-
-export interface OverviewDependencies extends Pick<
-  ProbeDependencies,
-  'marks' | 'replica' | 'stopping'
-> {
-  readonly scopes: Scopes
-  readonly failures: LastingFailures
-  readonly log: Log
-  readonly local: Replies
-  readonly others: PeerClient | undefined
-  /** The current configuration. */
-  readonly config: () => Config
-  readonly routes: () => Routes
-  readonly invocation: Invocation | undefined
-}
+import { viewScopes } from './scopes.ts'
 
 /** Enough history for a diagnosis to name a scope's owners. */
 const ENTRIES = 30
@@ -55,24 +38,22 @@ const LATELY_MS = 2 * 60_000
 
 const RECENT_MS = 60 * 60_000
 
-const LEASE_ENDS: readonly HistoryEvent[] = ['lease_expired', 'lease_released', 'lease_abandoned']
-
 /** The overall status, and the scopes that need attention. Resolves within two seconds, whatever hangs. */
-export async function overviewOf(dependencies: OverviewDependencies): Promise<Overview> {
-  const { marks, local, others, replica, invocation, failures, log } = dependencies
+export async function overviewOf(context: AdminContext): Promise<Overview> {
+  const { marks, replica, invocation, failures, log } = context
   const [total, active, reported, lately] = await Promise.all([
     marks.count(),
-    askAll(local, others, 'find', { which: 'busy', prefix: '', limit: 10 * MOST_BUSY }),
-    askAll(local, others, 'report', undefined),
-    readLately(dependencies),
+    askAll(context, 'find', { which: 'busy', prefix: '', limit: 10 * MOST_BUSY }),
+    askAll(context, 'report', undefined),
+    readLately(context),
   ])
   const names = active.replies.flatMap(({ response }) => response)
-  const { busy, suspects } = await viewBusy(dependencies, names, lately)
+  const { busy, suspects } = await viewBusy(context, names, lately)
   const now = Date.now()
   const forwarded = classifyStale(lately.stale, lately.resets, suspects, now)
 
-  const [config, routes] = [dependencies.config(), dependencies.routes()]
-  const trouble = problemOf(dependencies)
+  const [config, routes] = [context.config(), context.routes()]
+  const trouble = problemOf(context)
   const settings = {
     settleMs: config.fence.settleMs,
     takeoverTimeoutMs: config.fence.takeoverTimeoutMs,
@@ -101,7 +82,7 @@ export async function overviewOf(dependencies: OverviewDependencies): Promise<Ov
     resets: lately.resets,
   }
   const lookAgain = () =>
-    void overviewOf(dependencies).catch((error: unknown) => reportFailure(log, error))
+    void overviewOf(context).catch((error: unknown) => reportFailure(log, error))
   const evidence = { ...seen, lasting: failures.note(failuresIn(seen), lookAgain) }
   const { refused, owners, passed, slow } = lately
   const manual = lately.manual.filter((entry) => isRecent(entry, now))
@@ -139,12 +120,12 @@ function isRecent({ until }: HistoryEntry, now: number): boolean {
 type Lately = Awaited<ReturnType<typeof readLately>>
 
 /** Each kind has a query of its own, so that a frequent one cannot displace the others. */
-async function readLately({ scopes, config }: OverviewDependencies) {
+async function readLately(context: AdminContext) {
   const now = Date.now()
   let trouble: Pick<ReplicaReport, 'historyTrouble' | 'historyCode'> | undefined
   const find = (events: readonly HistoryEvent[], periodMs = RECENT_MS, limit = 10 * MAX_RECENT) =>
-    scopes
-      .history({ events, since: Math.max(0, now - periodMs), limit })
+    askAll(context, 'history', { events, since: Math.max(0, now - periodMs), limit })
+      .then(({ replies }) => historyOf(replies).slice(0, limit))
       .catch((error: unknown) => {
         if (!(error instanceof HistoryError)) throw error
         const historyCode = error instanceof SlowHistoryError ? 'slow' : 'error'
@@ -154,7 +135,7 @@ async function readLately({ scopes, config }: OverviewDependencies) {
   const [blocked, stale, resets, refused, manual, owners, passed, slow] = await Promise.all([
     find(['lease_refused', 'barrier_timeout'], LATELY_MS, MOST_BUSY),
     find(['stale_write'], NIGHTLY_MS),
-    find(['reset_by_hand'], config().history.keepMs),
+    find(['reset_by_hand'], context.config().history.keepMs),
     find(['unissued_write', 'write_refused', 'superseded']),
     find(['released_by_hand', 'raised_by_hand'], NIGHTLY_MS, MOST_BUSY),
     find(['takeover', 'lease_granted', ...LEASE_ENDS]),
@@ -169,11 +150,11 @@ const NEVER = '~'
 
 /** The scopes with the longest waits, and those whose mark seems too high. */
 async function viewBusy(
-  { scopes, local, others }: OverviewDependencies,
+  context: AdminContext,
   active: readonly string[],
   { blocked, stale, resets, manual, owners }: Lately,
 ): Promise<{ busy: ScopeView[]; suspects: readonly ScopeView[] }> {
-  const live = await askAll(local, others, 'read', [...new Set(active)])
+  const live = await askAll(context, 'read', [...new Set(active)])
   const since = new Map<string, string>()
   const note = (scope: string | undefined, at: string) => {
     if (scope !== undefined && at <= (since.get(scope) ?? NEVER)) since.set(scope, at)
@@ -195,13 +176,13 @@ async function viewBusy(
   const unresolved = stale.filter((entry) => !resets.some((reset) => isUndoneBy(entry, reset)))
   const suspects = suspectsIn([...unresolved, ...owners]).slice(0, MAX_SUSPECTS)
   const [waiting, suspected] = await Promise.all([
-    scopes.view(longest, ENTRIES),
-    suspects.length === 0 ? { views: [] } : scopes.view(suspects, SUSPECT_ENTRIES),
+    viewScopes(context, longest, ENTRIES),
+    suspects.length === 0 ? [] : viewScopes(context, suspects, SUSPECT_ENTRIES),
   ])
-  const tooHigh = suspected.views.filter((view) => highMarkOf(view, Date.now()) !== undefined)
+  const tooHigh = suspected.filter((view) => highMarkOf(view, Date.now()) !== undefined)
   // The waits must leave room for these.
   const room = MOST_BUSY - tooHigh.filter(({ scope }) => !longest.includes(scope)).length
-  const views = [...waiting.views.slice(0, room), ...tooHigh]
+  const views = [...waiting.slice(0, room), ...tooHigh]
   const busy = [...new Map(views.map((view) => [view.scope, view])).values()]
-  return { busy, suspects: suspected.views }
+  return { busy, suspects: suspected }
 }

@@ -9,15 +9,11 @@ import {
   type HistoryEvent,
   type HistoryQuery,
 } from '../../diagnostics/history/history.ts'
-import { askAll, type PeerClient, type Reply } from '../peers/client.ts'
-import type { Replies } from '../peers/local.ts'
+import { askAll, type Replicas, type Reply } from '../peers/client.ts'
 import { readable } from '../../diagnostics/words.ts'
 import { joinTroubles, troublesOf } from './compose.ts'
 
-interface Replicas {
-  readonly local: Replies
-  /** The other replicas, if the store is shared. */
-  readonly others: PeerClient | undefined
+interface Sources extends Replicas {
   /** Only a replica with a valid session knows all others. */
   readonly replica: { readonly isValid: boolean }
 }
@@ -37,8 +33,8 @@ const MAX_TRIES = { first: 3, later: 15 }
 /** A replica that was slow is not asked again for a second. */
 const RETRY_MS = 1_100
 
-export function createHistories(replicas: Replicas): Histories {
-  const ask = createAsk(replicas)
+export function createHistories(sources: Sources): Histories {
+  const ask = createAsk(sources)
   return {
     async *usesSince(since) {
       for await (const page of entriesSince(ask, USES, since))
@@ -109,11 +105,11 @@ async function* entriesSince(
   }
 }
 
-function createAsk(replicas: Replicas): Ask {
+function createAsk(sources: Sources): Ask {
   let maxTries = MAX_TRIES.first
   return async (query) => {
     for (let tries = 1; ; tries++) {
-      const { replies, trouble } = await tryAsk(replicas, query)
+      const { replies, trouble } = await tryAsk(sources, query)
       if (trouble === undefined) {
         maxTries = MAX_TRIES.later
         return replies
@@ -128,10 +124,11 @@ function createAsk(replicas: Replicas): Ask {
   }
 }
 
-async function tryAsk({ local, others, replica }: Replicas, query: HistoryQuery) {
-  if (!replica.isValid) return { replies: [], trouble: 'this replica has no session in the store' }
+async function tryAsk(sources: Sources, query: HistoryQuery) {
+  if (!sources.replica.isValid)
+    return { replies: [], trouble: 'this replica has no session in the store' }
   try {
-    const asked = await askAll(local, others, 'history', query)
+    const asked = await askAll(sources, 'history', query)
     return { replies: asked.replies, trouble: joinTroubles(troublesOf(asked.others)) }
   } catch (error) {
     if (!(error instanceof HistoryError)) throw error

@@ -34,7 +34,7 @@ export async function checkWarnings(config: Config): Promise<string[]> {
  * A warning for each unusable set of TLS files. This is not a configuration error: the files may be on another
  * machine, or be created later.
  */
-export async function unusableFiles({ tls, upstream }: Config): Promise<string[]> {
+async function unusableFiles({ tls, upstream }: Config): Promise<string[]> {
   const warnings: string[] = []
   for (const [key, files] of Object.entries({ tls, 'upstream.tls': upstream.tls })) {
     if (files === undefined) continue

@@ -1,20 +1,17 @@
 /** What a history entry proves. The queries, the diagnosis and the table of `history` share these rules. */
-import type { HistoryEntry } from '../history/history.ts'
+import type { HistoryEntry, HistoryEvent } from '../history/history.ts'
 
 /** The `result` of stale and unissued writes on a route that only observes. */
 export const OBSERVED = 'observed'
 
 /** Whether the entry says who had the lease of its token. In a manual change, the token is the next mark. */
 export function namesHolder({ event, token, holder }: HistoryEntry): boolean {
-  return LEASE_EVENTS.has(event) && token !== undefined && holder !== undefined
+  return LEASE_EVENTS.includes(event) && token !== undefined && holder !== undefined
 }
 
-const LEASE_EVENTS: ReadonlySet<string> = new Set([
-  'lease_granted',
-  'lease_expired',
-  'lease_released',
-  'lease_abandoned',
-])
+export const LEASE_ENDS: HistoryEvent[] = ['lease_expired', 'lease_released', 'lease_abandoned']
+
+const LEASE_EVENTS: HistoryEvent[] = ['lease_granted', ...LEASE_ENDS]
 
 /** Whether these are writes whose token was verified. Anybody can send the number of a holder's token. */
 export function hasVerifiedToken({ event, token, result }: HistoryEntry): boolean {
@@ -23,15 +20,10 @@ export function hasVerifiedToken({ event, token, result }: HistoryEntry): boolea
   if (event === 'write_refused') return result === 'repeated'
   // After a reload, a write may wait before its token is verified, and its client may give up there.
   if (event === 'barrier_timeout') return result !== 'left'
-  return AFTER_VERIFICATION.has(event)
+  return VERIFIED.includes(event)
 }
 
-const AFTER_VERIFICATION: ReadonlySet<string> = new Set([
-  'write',
-  'stale_write',
-  'superseded',
-  'outcome_unknown',
-])
+export const VERIFIED: HistoryEvent[] = ['write', 'stale_write', 'superseded', 'outcome_unknown']
 
 /** Whether these writes were forwarded, although the fence objected or had no token to compare. */
 export function wasLetThrough({ event, result }: HistoryEntry): boolean {

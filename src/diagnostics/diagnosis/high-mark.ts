@@ -5,7 +5,7 @@
  * with ever higher tokens, and all are still far below it.
  */
 import { NIGHTLY_MS } from '../../base/duration.ts'
-import { unique } from '../../base/lists.ts'
+import { groupsByKey, unique } from '../../base/lists.ts'
 import { parseToken, splitToken, type Token } from '../../base/token.ts'
 import type { HistoryEntry } from '../history/history.ts'
 import type { ScopeView } from '../views.ts'
@@ -75,18 +75,12 @@ export function resetOf({ history, mark }: ScopeView): HistoryEntry | undefined 
 
 /** The scopes among these entries whose whole history `highMarkOf` should see, the most likely first. */
 export function suspectsIn(entries: readonly HistoryEntry[]): string[] {
-  const scopes = new Map<string, HistoryEntry[]>()
-  for (const entry of entries) {
-    if (entry.scope === undefined) continue
-    const history = scopes.get(entry.scope) ?? []
-    history.push(entry)
-    scopes.set(entry.scope, history)
-  }
-  const rising = [...scopes].filter(([, history]) => risingTokensIn(history) !== undefined)
-  const outlying = [...scopes].filter(([, history]) =>
+  const scopes = [...groupsByKey(entries, ({ scope }) => scope)]
+  const rising = scopes.filter(([, history]) => risingTokensIn(history) !== undefined)
+  const outlying = scopes.filter(([, history]) =>
     refusalsIn(history).some(({ mark, token }) => isOutlier(mark, token)),
   )
-  return unique([...rising, ...outlying].map(([scope]) => scope))
+  return unique([...rising, ...outlying].flatMap(([scope]) => scope ?? []))
 }
 
 /** Whether the mark is too far above the token for both to come from one counter. */

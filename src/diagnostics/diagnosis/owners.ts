@@ -2,7 +2,7 @@ import type { AskView, ScopeView } from '../views.ts'
 import type { HistoryEntry, HistoryEvent } from '../history/history.ts'
 import { parseToken, splitToken } from '../../base/token.ts'
 import { andOthers, readable } from '../words.ts'
-import { hasVerifiedToken } from './entries.ts'
+import { hasVerifiedToken, LEASE_ENDS, VERIFIED } from './entries.ts'
 
 /** A current or former owner of the scope. */
 export interface Owner {
@@ -17,28 +17,12 @@ export interface Owner {
   readonly entries: readonly HistoryEntry[]
 }
 
-const ENDS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
-  'lease_expired',
-  'lease_released',
-  'lease_abandoned',
-  'released_by_hand',
-])
+const TAKES_OVER: HistoryEvent[] = ['takeover', 'lease_granted']
+
+const ENDS: HistoryEvent[] = [...LEASE_ENDS, 'released_by_hand']
 
 /** Events whose token belongs to an owner. Tokens of other events may be invented, or were never recorded. */
-const OF_OWNERS: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>([
-  'write',
-  'takeover',
-  'lease_granted',
-  'lease_expired',
-  'lease_released',
-  'lease_abandoned',
-  'stale_write',
-  'barrier_timeout',
-  'superseded',
-  'outcome_unknown',
-])
-
-const TAKES_OVER: ReadonlySet<HistoryEvent> = new Set<HistoryEvent>(['takeover', 'lease_granted'])
+const OF_OWNERS: HistoryEvent[] = [...TAKES_OVER, ...LEASE_ENDS, ...VERIFIED, 'barrier_timeout']
 
 export function isOlder(token: string, than: string): boolean {
   return order(token) < order(than)
@@ -76,17 +60,17 @@ function ownersTokenOf(view: ScopeView, entry: HistoryEntry): string | undefined
   // A client that gave up early may have invented a token above the mark.
   if (event === 'barrier_timeout' && !hasVerifiedToken(entry) && isOlder(view.mark, token ?? ''))
     return undefined
-  return OF_OWNERS.has(event) ? token : undefined
+  return OF_OWNERS.includes(event) ? token : undefined
 }
 
 function ownerOf(view: ScopeView, token: string, entries: readonly HistoryEntry[]): Owner {
-  const takeovers = entries.filter(({ event }) => TAKES_OVER.has(event))
+  const takeovers = entries.filter(({ event }) => TAKES_OVER.includes(event))
   const times = takeovers.map(({ at }) => Date.parse(at))
   // A mark that an operator has set gets its owner with the first write.
   const firstUse = wasSetManually(view) ? entries[0]?.at : undefined
   const since = firstUse ?? (wasResumed(view) ? undefined : view.raisedAt)
   if (token === view.mark && since !== undefined) times.push(Date.parse(since))
-  const end = entries.findLast(({ event }) => ENDS.has(event))
+  const end = entries.findLast(({ event }) => ENDS.includes(event))
   return {
     token,
     name: nameOf(view, token, entries),

@@ -49,6 +49,10 @@ const OF_CHANGES = OF_MARKS.filter((event) => event !== 'write')
 /** With a shared store, each `status` reads this many marks. They are the last that this replica has set, which a restore loses first. */
 const SAMPLED_SCOPES = 20
 
+const LOST =
+  'the history knows higher tokens than the store, and no reset or prune explains that: marks were lost, so stale tokens can pass again'
+const POSSIBLY_LOST =
+  'the history knows higher tokens than the store, and this replica cannot tell whether a reset on another machine explains that. If none does, marks were lost, so stale tokens can pass again'
 const RECOVERY = '"fencing-proxy status" has the steps that lock old owners out'
 
 /** Times are ms since 1970. One call at a time. The methods reject if the store or the history fails. */
@@ -120,24 +124,10 @@ export class LostMarksCheck {
   async #report(low: readonly LowMark[], at: number): Promise<void> {
     const { issueFloor } = await this.#dependencies.store.maintenance.status()
     const lost = low.filter((one) => !this.#isShared || !mayBeReset(one, issueFloor !== undefined))
-    if (lost.length > 0) this.#reportLost(lost, at)
-    else this.#reportPossible(low, at)
-  }
-
-  #reportLost(lost: readonly LowMark[], at: number): void {
+    if (lost.length === 0) return this.#warn(this.#resets.add(low, at), POSSIBLY_LOST)
     this.#lost = undefined
     this.#publish(lost, at)
-    this.#warn(
-      lost,
-      'the history knows higher tokens than the store, and no reset or prune explains that: marks were lost, so stale tokens can pass again',
-    )
-  }
-
-  #reportPossible(low: readonly LowMark[], at: number): void {
-    this.#warn(
-      this.#resets.add(low, at),
-      'the history knows higher tokens than the store, and this replica cannot tell whether a reset on another machine explains that. If none does, marks were lost, so stale tokens can pass again',
-    )
+    this.#warn(lost, LOST)
   }
 
   #warn([first]: readonly { readonly scope: string }[], what: string): void {

@@ -1,5 +1,5 @@
 /** Warns of routes that are valid, but probably not what the user meant. Pure. */
-import { groupsByKey } from '../../base/lists.ts'
+import { groupBy, groupsByKey } from '../../base/lists.ts'
 import { coversMethods, type Config } from '../../config/config.ts'
 import { configWarnings } from '../../config/warnings.ts'
 import { declaredWarnings } from './declared-warnings.ts'
@@ -96,9 +96,7 @@ function deletes({ methods }: CompiledRoute): boolean {
 
 /** The first template with each sample. */
 function distinct<T extends Template>(templates: readonly T[]): T[] {
-  const firsts = new Map<string, T>()
-  for (const one of templates) if (!firsts.has(one.sample)) firsts.set(one.sample, one)
-  return [...firsts.values()]
+  return groupBy(templates, ({ sample }) => sample).map(([first]) => first)
 }
 
 /** `/jobs/{job}.json` is the parent of `/jobs/{job}/tasks/{task}.json`. */

@@ -7,26 +7,10 @@ import type { Route } from '../../config/config.ts'
 import { flowYaml } from '../../config/flow-yaml.ts'
 import { hasOwnScope, routes as routesSchema, scopeOf } from '../../config/routes.ts'
 import { ONCE } from '../../config/values.ts'
-import { RequestHeaders } from '../../http/headers.ts'
 import { Routes, type Resolution } from '../../core/routing/route.ts'
+import type { Suggestion } from '../findings/finding.ts'
+import { resolveExample } from '../routes/example.ts'
 import { hasUnknownMethod, MAX_CACHED_WRITES, type UnroutedWrite } from './writes.ts'
-
-export interface RouteSuggestion {
-  /**
-   * - `narrow`: a scope for each id.
-   * - `wide`: one scope for everything.
-   * - `declared`: the scopes that the workers name.
-   * - `pass`: for requests that only read.
-   * - `optional`: for requests that write if they have a token.
-   */
-  readonly kind: 'narrow' | 'wide' | 'declared' | 'pass' | 'optional'
-  /** One line of YAML in flow style. It belongs after "- " in `routes`. */
-  readonly route: string
-  /** The same route as a value of `--scope`, if it has only a path. */
-  readonly pattern?: string
-  /** The scope of one of its writes, if the route makes one. */
-  readonly scope?: string
-}
 
 /** A route in the keys and units of the file. */
 export type DraftSettings = Readonly<Record<string, unknown>> & { readonly path: string }
@@ -44,7 +28,7 @@ const DEFAULT =
   /^(?:\w+: (?:false|\{ {2}\})|allow: \[\]|missingToken: reject|repeat: many|mode: enforce)$/
 
 /** Leaves out the settings that have their default. */
-export function draft(kind: RouteSuggestion['kind'], settings: DraftSettings): RouteSuggestion {
+export function draft(kind: Suggestion['kind'], settings: DraftSettings): Suggestion {
   const { path, scope, declare } = settings
   const isImplied = declare === undefined && scope === scopeOf({ path })
   const entries = Object.entries({ ...settings, scope: isImplied ? undefined : scope })
@@ -65,13 +49,11 @@ function quote(text: string): string {
   return JSON.stringify(text).replace(/[^ -~]/g, unicodeEscaped)
 }
 
-export function toYaml(drafts: readonly RouteSuggestion[]): string {
+export function toYaml(drafts: readonly Suggestion[]): string {
   return drafts.map(({ route }) => `- ${route}\n`).join('')
 }
 
 export type Router = (write: UnroutedWrite) => Resolution
-
-const NO_HEADERS = new RequestHeaders([])
 
 /** Loads a list of routes as the configuration would. If one is invalid, all are left out. */
 export function createRouter(yaml: string, earlier: readonly Route[]): Router {
@@ -82,9 +64,7 @@ export function createRouter(yaml: string, earlier: readonly Route[]): Router {
   const resolve = memoize(MAX_CACHED_WRITES, (line) => {
     const space = line.indexOf(' ')
     const [method, path] = [line.slice(0, space), line.slice(space + 1)]
-    return method === ''
-      ? routes.resolveUpgrade(path, NO_HEADERS)
-      : routes.resolve(method, path, NO_HEADERS)
+    return resolveExample(routes, { method, path, isUpgrade: method === '' })
   })
   return (write) => resolve(`${hasUnknownMethod(write) ? '' : write.method} ${write.path}`)
 }

@@ -2,6 +2,7 @@
 import { unique } from '../../base/lists.ts'
 import { isReadOnly } from '../../base/methods.ts'
 import type { Config, Route } from '../../config/config.ts'
+import type { Suggestion } from '../findings/finding.ts'
 import { resolveExample } from '../routes/example.ts'
 import type { Routes } from '../../core/routing/route.ts'
 import { summarize } from './configured.ts'
@@ -11,7 +12,6 @@ import {
   MAX_SUGGESTIONS,
   settingsOf,
   toYaml,
-  type RouteSuggestion,
   type DraftSettings,
 } from './draft.ts'
 import { isPlain, splitPath, splitPattern, type UnroutedWrite } from './writes.ts'
@@ -25,7 +25,7 @@ export function suggestPassing(
   hasToken: boolean,
   config: Config,
   routes: Routes,
-): RouteSuggestion | undefined {
+): Suggestion | undefined {
   const { fencing, allow } = summarize(config)
   const methods = [read.method]
   const segments = isReadOnly(read.method) ? ['**'] : splitPath(read.path).map(generalize)

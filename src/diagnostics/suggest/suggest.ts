@@ -7,24 +7,18 @@
  */
 import { groupBy, unique } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
+import type { Suggestion } from '../findings/finding.ts'
 import { MAX_ROUTES } from '../../config/routes.ts'
 import { routeById } from './by-id.ts'
 import { likeRoute, summarize, type Summary } from './configured.ts'
-import {
-  compileAlone,
-  draft,
-  MAX_SUGGESTIONS,
-  toYaml,
-  type RouteSuggestion,
-  type DraftSettings,
-} from './draft.ts'
+import { compileAlone, draft, MAX_SUGGESTIONS, toYaml, type DraftSettings } from './draft.ts'
 import type { UnroutedWrite } from './writes.ts'
 
 interface Suggestions {
   /** They belong at the end of `routes`, in this order. */
-  readonly routes: readonly RouteSuggestion[]
+  readonly routes: readonly Suggestion[]
   /** If the configured scopes cannot cover the writes: a route to replace all that fence. */
-  readonly replacement?: RouteSuggestion
+  readonly replacement?: Suggestion
   /** Writes that no route can accept. */
   readonly unroutable: readonly { readonly write: UnroutedWrite; readonly detail: string }[]
 }
@@ -45,7 +39,7 @@ export function suggestRoutes(writes: readonly UnroutedWrite[], config: Config):
   // Writes that pass today must not be refused before their senders have tokens.
   const mode =
     config.observe === undefined && config.unmatchedWrites === 'pass' ? 'observe' : undefined
-  const attempt = (kind: RouteSuggestion['kind'], routes: readonly DraftSettings[] | undefined) =>
+  const attempt = (kind: Suggestion['kind'], routes: readonly DraftSettings[] | undefined) =>
     routes &&
     verify(
       routes.map((route) => draft(kind, { ...route, mode })),
@@ -91,10 +85,10 @@ function keepOnlyScope({ fencing, allow }: Summary): DraftSettings | undefined {
 
 /** `drafts` has a route for each write. Returns the distinct ones, if they accept all writes. */
 function verify(
-  drafts: readonly RouteSuggestion[],
+  drafts: readonly Suggestion[],
   writes: readonly UnroutedWrite[],
   config: Config,
-): RouteSuggestion[] | undefined {
+): Suggestion[] | undefined {
   const distinct = groupBy(drafts, ({ route }) => route).map(([first]) => first)
   if (distinct.length > Math.min(MAX_SUGGESTIONS, MAX_ROUTES - config.routes.length))
     return undefined
