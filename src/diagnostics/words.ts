@@ -3,13 +3,24 @@ import { unique } from '../base/lists.ts'
 import { quoted } from '../base/shell.ts'
 import { capitalized, HIDDEN, PILED_UP } from '../base/text.ts'
 
-/** Styled text. `strong` is for names and emphasis. */
-export type RichText = readonly (string | { readonly text: string; readonly is: 'strong' | Tone })[]
+/** `wait`: somebody waits. `refused`: something was refused. `strong` is for names and emphasis. */
+export type Tone = 'wait' | 'refused' | 'strong' | 'faint'
 
-/** `wait`: somebody waits. `refused`: something was refused. */
-export type Tone = 'wait' | 'refused'
+export type Piece = string | { readonly text: string; readonly is: Tone }
 
-export function strong(text: string): RichText[number] {
+export type RichText = readonly Piece[]
+
+/** A column of a table. The page uses only its title and alignment, and scrolls if space is short. */
+export interface Column {
+  readonly title: string
+  readonly align?: 'right'
+  /** Cells may be truncated down to this width. */
+  readonly atLeast?: number
+  /** Makes the column optional. If space is short, the highest number is dropped first. */
+  readonly spare?: number
+}
+
+export function strong(text: string): Piece {
   return { text, is: 'strong' }
 }
 
@@ -65,14 +76,24 @@ function inTwo(ms: number, large: number, largeName: string, small: number, smal
 
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec']
 
-/** Formats a local time: `03:16`, `01:10 tomorrow`, `14:05 on 3 Jan`. */
-export function clockTime(at: number, now: number): string {
-  return timeAndDay(at, now, '')
+/** Has the zone, because people copy sentences and read them elsewhere: `03:16 UTC`, `01:10 UTC+5:30 tomorrow`. */
+export function zonedTime(at: number, now: number): string {
+  const date = new Date(at)
+  const digits = [date.getHours(), date.getMinutes()].map((n) => String(n).padStart(2, '0'))
+  const time = `${digits.join(':')} ${zoneAt(at)}`
+  const days = daysBetween(new Date(now), date)
+  if (days === 0) return time
+  if (days === 1) return `${time} tomorrow`
+  if (days === -1) return `${time} yesterday`
+  const year = Math.abs(days) < 180 ? '' : ` ${date.getFullYear()}`
+  return `${time} on ${date.getDate()} ${MONTHS[date.getMonth()] ?? ''}${year}`
 }
 
-/** For sentences, which people copy and read elsewhere: `03:16 UTC`, `01:10 UTC+5:30 tomorrow`. */
-export function zonedTime(at: number, now: number): string {
-  return timeAndDay(at, now, ` ${zoneAt(at)}`)
+function daysBetween(from: Date, to: Date): number {
+  const [a, b] = [from, to].map((date) =>
+    Date.UTC(date.getFullYear(), date.getMonth(), date.getDate()),
+  )
+  return Math.round(((b ?? 0) - (a ?? 0)) / DAY)
 }
 
 /** `2 min ago`. `at` is ISO 8601. */
@@ -97,25 +118,6 @@ export function zoneAt(at: number): string {
   if (ahead === 0) return 'UTC'
   const [hours, minutes] = [Math.floor(Math.abs(ahead) / 60), Math.abs(ahead) % 60]
   return `UTC${ahead > 0 ? '+' : '-'}${hours}${minutes === 0 ? '' : `:${minutes}`}`
-}
-
-function timeAndDay(at: number, now: number, zone: string): string {
-  const date = new Date(at)
-  const time =
-    [date.getHours(), date.getMinutes()].map((n) => String(n).padStart(2, '0')).join(':') + zone
-  const days = daysBetween(new Date(now), date)
-  if (days === 0) return time
-  if (days === 1) return `${time} tomorrow`
-  if (days === -1) return `${time} yesterday`
-  const year = Math.abs(days) < 180 ? '' : ` ${date.getFullYear()}`
-  return `${time} on ${date.getDate()} ${MONTHS[date.getMonth()] ?? ''}${year}`
-}
-
-function daysBetween(from: Date, to: Date): number {
-  const [a, b] = [from, to].map((date) =>
-    Date.UTC(date.getFullYear(), date.getMonth(), date.getDate()),
-  )
-  return Math.round(((b ?? 0) - (a ?? 0)) / DAY)
 }
 
 const NUMBERS = 'no one two three four five six seven eight nine ten'.split(' ')

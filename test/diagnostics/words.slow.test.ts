@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
-import { clockTime, command, duration, readable, timeLeft } from '../../src/diagnostics/words.ts'
+import { command, duration, readable, timeLeft, zonedTime } from '../../src/diagnostics/words.ts'
 import { NOW, clock } from './diagnosis/fixtures.ts'
 
 describe('words', () => {
@@ -22,8 +22,14 @@ describe('words', () => {
       clock('14:05', -400),
     ]
     assert.deepEqual(
-      times.map((at) => clockTime(at, NOW)),
-      ['03:16', '01:10 tomorrow', '23:59 yesterday', '14:05 on 3 Jan', '14:05 on 10 Dec 2024'],
+      times.map((at) => zonedTime(at, NOW)),
+      [
+        '03:16 UTC',
+        '01:10 UTC tomorrow',
+        '23:59 UTC yesterday',
+        '14:05 UTC on 3 Jan',
+        '14:05 UTC on 10 Dec 2024',
+      ],
     )
   })
 

@@ -9,7 +9,7 @@ import {
   type HistoryEntry,
   type HistoryEvent,
 } from '../../diagnostics/history/history.ts'
-import { LEASE_ENDS } from '../../diagnostics/diagnosis/entries.ts'
+import { LEASE_ENDS, TAKES_OVER } from '../../diagnostics/diagnosis/entries.ts'
 import { highMarkOf, suspectsIn } from '../../diagnostics/diagnosis/high-mark.ts'
 import { conclude } from '../../diagnostics/findings/conclude.ts'
 import type { Evidence, ReplicaReport } from '../../diagnostics/findings/evidence.ts'
@@ -138,7 +138,7 @@ async function readLately(context: AdminContext) {
     find(['reset_by_hand'], context.config().history.keepMs),
     find(['unissued_write', 'write_refused', 'superseded']),
     find(['released_by_hand', 'raised_by_hand'], NIGHTLY_MS, MOST_BUSY),
-    find(['takeover', 'lease_granted', ...LEASE_ENDS]),
+    find([...TAKES_OVER, ...LEASE_ENDS]),
     find(['write_passed']),
     find(['settle_too_short'], RECENT_MS, MAX_RECENT),
   ])

@@ -2,6 +2,7 @@
 import { styleText } from 'node:util'
 import stringWidth from 'string-width'
 import wrapAnsi from 'wrap-ansi'
+import type { Column, Piece, RichText } from '../../diagnostics/words.ts'
 import { sanitize } from './sanitize.ts'
 
 /** Where the text goes. */
@@ -10,10 +11,6 @@ export interface Screen {
   readonly columns: number | undefined
   readonly colours: boolean
 }
-
-export type Tone = 'strong' | 'faint' | 'wait' | 'refused'
-
-export type Piece = string | { readonly text: string; readonly is: Tone }
 
 const STYLES = { strong: 'bold', faint: 'dim', wait: 'yellow', refused: 'red' } as const
 
@@ -25,7 +22,7 @@ function paint(text: string, piece: Piece, { colours }: Screen): string {
 const textOf = (piece: Piece) => sanitize(typeof piece === 'string' ? piece : piece.text)
 
 /** An indented paragraph. Very long names are truncated in the middle. */
-export function paragraph(words: readonly Piece[], screen: Screen, indent = ''): string {
+export function paragraph(words: RichText, screen: Screen, indent = ''): string {
   const { columns } = screen
   const longest = columns === undefined ? Infinity : columns * 2
   const text = words.map((piece) => paint(cut(textOf(piece), longest), piece, screen)).join('')
@@ -36,17 +33,13 @@ export function paragraph(words: readonly Piece[], screen: Screen, indent = ''):
   return lines.replace(/^/gm, indent) + '\n'
 }
 
+/** A title and its body, after an empty line. Nothing if the body is empty. */
+export function section(title: string, body: string, screen: Screen): string {
+  return body === '' ? '' : `\n${paragraph([{ text: title, is: 'strong' }], screen)}${body}`
+}
+
 /** Narrower text cannot be read. */
 const MIN_WIDTH = 20
-
-export interface Column {
-  readonly title: string
-  readonly align?: 'right'
-  /** Cells may be truncated down to this width. */
-  readonly atLeast?: number
-  /** Makes the column optional. If space is short, the highest number is dropped first. */
-  readonly spare?: number
-}
 
 const GAP = '  '
 /** Outside a terminal, longer cells overflow their column. */
@@ -54,13 +47,14 @@ const WIDEST = 60
 
 /**
  * Returns a function that lays rows out in columns. It can be called again with more rows, and prints the
- * titles only once.
+ * titles only once, before the first row.
  */
 export function table(columns: readonly Column[], screen: Screen, indent = '') {
   const heads = columns.map(({ title }) => title)
   let widths = columns.map(() => 0)
   let isFirst = true
-  return (rows: readonly (readonly Piece[])[]): string => {
+  return (rows: readonly RichText[]): string => {
+    if (rows.length === 0) return ''
     const texts = rows.map((row) => row.map(textOf))
     widths = widths.map((width, i) =>
       texts.reduce((most, row) => Math.max(most, stringWidth(row[i] ?? '')), width),
@@ -81,14 +75,8 @@ export function table(columns: readonly Column[], screen: Screen, indent = '') {
         })
         .join(GAP)
         .trimEnd()
-    const head = isFirst
-      ? [
-          line(
-            heads.map((text) => ({ text, is: 'faint' })),
-            heads,
-          ),
-        ]
-      : []
+    const titles = heads.map((text) => ({ text, is: 'faint' as const }))
+    const head = isFirst ? [line(titles, heads)] : []
     isFirst = false
     const lines = [...head, ...rows.map((row, i) => line(row, texts[i] ?? []))]
     return lines.map((text) => `${indent}${text}\n`).join('')

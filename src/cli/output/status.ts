@@ -1,31 +1,31 @@
 /** `fencing-proxy status`. Pure. */
 import type { Advice } from '../../diagnostics/remedies/advice.ts'
 import type { Statement, Status } from '../../diagnostics/status/status.ts'
-import type { NameLine, RouteLines } from '../../diagnostics/status/table.ts'
-import { paragraph, table, type Piece, type Screen } from './layout.ts'
+import { NAME_COLUMNS, REFUSAL_COLUMNS, type RouteLines } from '../../diagnostics/status/table.ts'
+import type { Piece } from '../../diagnostics/words.ts'
+import { paragraph, section, table, type Screen } from './layout.ts'
 import { sanitize } from './sanitize.ts'
 
 const INDENT = '  '
 
 /** Adds flags to a suggested command, so that it reaches the same proxy. */
-type Complete = (command: string) => string
+export type Complete = (command: string) => string
 
 export function showStatus(status: Status, complete: Complete, screen: Screen): string {
   const { headline, problems, routes, names, notes, advice } = status
-  const title = (text: string) => paragraph([{ text, is: 'strong' }], screen)
   const note = (statement: Statement) =>
     showItem(
       [...wordsOf(statement.title), ...following(statement.text, statement.detail)],
       screen,
     ) + showAdvice(statement.advice, complete, screen, INDENT + INDENT)
-  const sections = [
+  return [
     showStatements([headline, ...problems], screen),
-    routes.map((route) => showRoute(route, screen)).join(''),
-    names.length === 0 ? '' : title('Names in use') + showNames(names, screen),
-    notes.length === 0 ? '' : title('Notes') + notes.map(note).join(''),
-    advice.length === 0 ? '' : title('What to do') + showAdvice(advice, complete, screen),
-  ]
-  return sections.filter((section) => section !== '').join('\n')
+    routes.length === 0 ? '' : '\n',
+    ...routes.map((route) => showRoute(route, screen)),
+    section('Names in use', table(NAME_COLUMNS, screen, INDENT)(names), screen),
+    section('Notes', notes.map(note).join(''), screen),
+    section('What to do', showAdvice(advice, complete, screen), screen),
+  ].join('')
 }
 
 export function showStatements(
@@ -76,33 +76,5 @@ function showItem(words: readonly Piece[], screen: Screen, indent = INDENT): str
 function showRoute({ name, mode, text, rows }: RouteLines, screen: Screen): string {
   const facts = [mode, text].filter((part) => part !== '').join('   ')
   const head = paragraph([{ text: name, is: 'strong' }, `   ${facts}`], screen)
-  if (rows.length === 0) return head
-  const layOut = table(
-    [
-      { title: 'WRITES', align: 'right' },
-      { title: 'RESULT' },
-      { title: 'REASON', atLeast: 12 },
-      { title: 'REQUEST', atLeast: 16 },
-      { title: 'SENDER', atLeast: 9 },
-      { title: 'USER-AGENT', atLeast: 10 },
-      { title: 'LAST', spare: 1 },
-    ],
-    screen,
-    INDENT,
-  )
-  const cells = rows.map((row) => {
-    const { count, handling, isRefused, reason, request, sender, userAgent, last } = row
-    const result: Piece = isRefused ? { text: handling, is: 'refused' } : handling
-    return [count, result, reason, request, sender, userAgent, last]
-  })
-  return head + layOut(cells)
-}
-
-function showNames(names: readonly NameLine[], screen: Screen): string {
-  const layOut = table(
-    [{ title: 'WRITES', align: 'right' }, { title: 'NAME', atLeast: 16 }, { title: 'LAST' }],
-    screen,
-    INDENT,
-  )
-  return layOut(names.map(({ writes, name, last }) => [writes, name, last]))
+  return head + table(REFUSAL_COLUMNS, screen, INDENT)(rows)
 }

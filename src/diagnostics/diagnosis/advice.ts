@@ -3,7 +3,7 @@
  * or an API that is down: a scope's history cannot tell whether that still holds.
  */
 import { groupBy } from '../../base/lists.ts'
-import type { Advice } from '../remedies/advice.ts'
+import { nothing, type Advice } from '../remedies/advice.ts'
 import type { Overview } from '../views.ts'
 import { HOUR, command, duration, readable, timeLeft } from '../words.ts'
 import { adviseOnWrites } from './refusals.ts'
@@ -34,10 +34,6 @@ export function adviceOn(situation: Situation, overview?: Overview): Advice[] {
   return topics.every(([advice]) => advice?.isNothing) ? [first, ...distinct] : distinct
 }
 
-function nothing(why: string): Advice {
-  return { what: 'Nothing.', why, isNothing: true }
-}
-
 function onCalm(situation: Situation): Advice {
   const { mark } = situation.view
   if (isUnowned(situation, mark))
@@ -46,24 +42,12 @@ function onCalm(situation: Situation): Advice {
 }
 
 function onGaps({ view, now }: Situation): Advice[] {
-  if (view.trouble !== undefined) {
-    return [
-      {
-        what: 'Do not rely on this view alone.',
-        why: 'Writes and refusals may be missing from it.',
-      },
-    ]
-  }
   const isCut = view.history.some(
     ({ event, until }) => event === 'left_out' && now - Date.parse(until) < HOUR,
   )
-  if (!isCut) return []
-  return [
-    {
-      what: 'Check the proxy log.',
-      why: 'The history left out events of this scope, because there were too many.',
-    },
-  ]
+  if (!isCut && view.trouble === undefined) return []
+  const why = 'Writes and refusals may be missing from it. Check the proxy log.'
+  return [{ what: 'Do not rely on this view alone.', why }]
 }
 
 function onPresentState(situation: Situation): Advice[] {

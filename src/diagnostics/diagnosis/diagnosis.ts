@@ -13,9 +13,6 @@ import { lanesOf, type Lane } from './lanes.ts'
 import { situationOf, type ScopeSettings } from './situation.ts'
 import { describeMark, verdictOf } from './verdict.ts'
 
-export type { Lane } from './lanes.ts'
-export type { Tone, RichText } from '../words.ts'
-
 /** The state of one scope, and what to do about it. All times are ms since 1970. */
 export interface Diagnosis {
   /** Its mark, and who has set it when. */

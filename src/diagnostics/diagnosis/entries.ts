@@ -9,6 +9,8 @@ export function namesHolder({ event, token, holder }: HistoryEntry): boolean {
   return LEASE_EVENTS.includes(event) && token !== undefined && holder !== undefined
 }
 
+export const TAKES_OVER: HistoryEvent[] = ['takeover', 'lease_granted']
+
 export const LEASE_ENDS: HistoryEvent[] = ['lease_expired', 'lease_released', 'lease_abandoned']
 
 const LEASE_EVENTS: HistoryEvent[] = ['lease_granted', ...LEASE_ENDS]

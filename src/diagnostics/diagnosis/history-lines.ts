@@ -9,7 +9,7 @@ export interface HistoryLine {
   readonly scope: string
   /** With its count: `stale_write ×2`. */
   readonly event: string
-  readonly tone: Tone | 'strong' | undefined
+  readonly tone: Tone | undefined
   readonly token: string
   readonly mark: string
   readonly who: string
@@ -36,7 +36,7 @@ export function historyLinesOf(entries: readonly HistoryEntry[]): HistoryLine[] 
   })
 }
 
-const TONES: ReadonlyMap<HistoryEvent, HistoryLine['tone']> = new Map([
+const TONES: ReadonlyMap<HistoryEvent, Tone> = new Map([
   ['takeover', 'strong'],
   ['lease_granted', 'strong'],
   ['released_by_hand', 'strong'],

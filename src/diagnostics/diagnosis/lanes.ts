@@ -1,9 +1,9 @@
 import type { HistoryEntry, HistoryEvent } from '../history/history.ts'
-import { MINUTE, clockTime, duration, readable, thousands, type Tone } from '../words.ts'
+import { MINUTE, readable } from '../words.ts'
 import { OBSERVED } from './entries.ts'
 import { isOlder, type Owner } from './owners.ts'
 import { isUnowned, type Situation } from './situation.ts'
-import { LONG, unansweredMs, waitOf } from './urgency.ts'
+import { waitOf } from './urgency.ts'
 
 export interface Lane {
   readonly name: string
@@ -11,8 +11,6 @@ export interface Lane {
   readonly token?: string
   /** Whether it owns the scope now. */
   readonly isOwner: boolean
-  /** The status, in a few words. */
-  readonly note?: { readonly text: string; readonly tone?: Tone } | undefined
   /** When it took the scope over. */
   readonly tookOver?: number | undefined
   /** In their order, without overlaps, and not in the future. */
@@ -39,9 +37,6 @@ export interface Dot {
   readonly count: number
 }
 
-/** Limits owners and lease requesters separately. A timeline may have room for fewer. */
-const MAX_LANES = 50
-
 /** Shorter silences are not drawn. */
 const SILENCE = MINUTE
 
@@ -51,18 +46,7 @@ const BRIEF = 1_000
 /** One lane for each owner, then one for each client that requests the lease. Oldest first. */
 export function lanesOf(situation: Situation): Lane[] {
   const owners = situation.owners.filter(({ token }) => !isUnowned(situation, token))
-  const shown = owners.filter(
-    (owner, i) => i >= owners.length - MAX_LANES || isBlocking(situation, owner),
-  )
-  return [
-    ...shown.map((owner) => laneOf(situation, owner)),
-    ...requesterLanes(situation).slice(0, MAX_LANES),
-  ]
-}
-
-function isBlocking({ blocker }: Situation, { token }: Owner): boolean {
-  if (blocker?.is === 'writes') return blocker.writes.some((write) => write.token === token)
-  return blocker?.is === 'settling' && blocker.token === token
+  return [...owners.map((owner) => laneOf(situation, owner)), ...requesterLanes(situation)]
 }
 
 function laneOf(situation: Situation, owner: Owner): Lane {
@@ -71,7 +55,6 @@ function laneOf(situation: Situation, owner: Owner): Lane {
     name: owner.name ?? 'unknown',
     token: readable(owner.token),
     isOwner: owner === situation.owner && ownedUntil(situation, owner) === undefined,
-    note: noteOn(situation, owner),
     tookOver: owner.tookOver,
     spans: spansOf(situation, owner).filter(({ from, to }) => from < to),
     dots: owner.entries.flatMap(dotsOf).filter(({ at }) => at <= now),
@@ -165,46 +148,6 @@ function sendTimesOf({ view }: Situation, owner: Owner): number[] {
   return own.map(({ since }) => Date.parse(since))
 }
 
-function noteOn(situation: Situation, owner: Owner): Lane['note'] {
-  const { now, view, waiting, blocker, late } = situation
-  const writes = view.writes.filter(({ token }) => token === owner.token)
-  const silentMs = unansweredMs(writes, now)
-  if (silentMs > LONG) return { text: `no response for ${duration(silentMs)}`, tone: 'wait' }
-  if (blocker?.is === 'settling' && blocker.token === owner.token) {
-    const isUnknown = owner.entries.some(({ event }) => event === 'outcome_unknown')
-    return { text: isUnknown ? 'write aborted' : 'write settles', tone: 'wait' }
-  }
-  const tooLate = late.findLast((each) => each.owner === owner)
-  if (tooLate !== undefined) {
-    const { count, passed } = tooLate
-    const write = situation.highMark === undefined ? 'late write' : 'write'
-    const writes = count === 1 ? write : `${thousands(count)} ${write}s`
-    return { text: `${writes} ${passed ? 'passed' : 'refused'}`, tone: 'refused' }
-  }
-  if (owner !== situation.owner) return pastNote(situation, owner)
-  const own = waiting.find(({ owns }) => owns)
-  if (own !== undefined && blocker !== undefined) {
-    return blocker.is === 'settling'
-      ? { text: `owner, continues in ${duration(blocker.unblockedBy - now)}` }
-      : { text: `owner, has waited for ${duration(now - own.since)}` }
-  }
-  if (blocker?.is === 'lease' && blocker.isSilent) {
-    return { text: `silent for ${duration(now - blocker.heardAt)}`, tone: 'wait' }
-  }
-  if (view.lease === undefined && owner.endedAt !== undefined) {
-    return { text: `owner until ${clockTime(owner.endedAt, now)}` }
-  }
-  return owner.tookOver === undefined
-    ? undefined
-    : { text: `owner since ${clockTime(owner.tookOver, now)}` }
-}
-
-function pastNote(situation: Situation, owner: Owner): Lane['note'] {
-  const until = ownedUntil(situation, owner)
-  if (owner.tookOver === undefined || until === undefined) return undefined
-  return { text: `owner until ${clockTime(until, situation.now)}` }
-}
-
 /** Lanes of the clients that request the lease. */
 function requesterLanes(situation: Situation): Lane[] {
   const { now, waiting, blocker } = situation
@@ -214,7 +157,6 @@ function requesterLanes(situation: Situation): Lane[] {
     .map(({ who, since }) => ({
       name: who,
       isOwner: false,
-      note: { text: `asking for the lease since ${clockTime(since, now)}` },
       spans: [{ is: 'waits' as const, from: since, to: now }].filter(({ from, to }) => from < to),
       dots: [],
       unblockedBy: isSoon ? blocker?.unblockedBy : undefined,

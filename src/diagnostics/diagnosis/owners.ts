@@ -2,7 +2,7 @@ import type { AskView, ScopeView } from '../views.ts'
 import type { HistoryEntry, HistoryEvent } from '../history/history.ts'
 import { parseToken, splitToken } from '../../base/token.ts'
 import { andOthers, readable } from '../words.ts'
-import { hasVerifiedToken, LEASE_ENDS, VERIFIED } from './entries.ts'
+import { hasVerifiedToken, LEASE_ENDS, TAKES_OVER, VERIFIED } from './entries.ts'
 
 /** A current or former owner of the scope. */
 export interface Owner {
@@ -17,39 +17,33 @@ export interface Owner {
   readonly entries: readonly HistoryEntry[]
 }
 
-const TAKES_OVER: HistoryEvent[] = ['takeover', 'lease_granted']
-
 const ENDS: HistoryEvent[] = [...LEASE_ENDS, 'released_by_hand']
 
 /** Events whose token belongs to an owner. Tokens of other events may be invented, or were never recorded. */
 const OF_OWNERS: HistoryEvent[] = [...TAKES_OVER, ...LEASE_ENDS, ...VERIFIED, 'barrier_timeout']
 
 export function isOlder(token: string, than: string): boolean {
-  return order(token) < order(than)
+  return (parseToken(token) ?? -1n) < (parseToken(than) ?? -1n)
 }
 
-function order(token: string): bigint {
-  return parseToken(token) ?? -1n
-}
-
-/** All current and former owners, ordered by token. */
-export function ownersOf(view: ScopeView): Owner[] {
+/** All current and former owners, ordered by token, and the one whose token is the mark. */
+export function ownersOf(view: ScopeView): { owners: Owner[]; owner: Owner } {
   const entries = new Map<string, HistoryEntry[]>()
   const know = (token: string) => {
     const known = entries.get(token) ?? []
     entries.set(token, known)
     return known
   }
-  know(view.mark)
   for (const { token } of [...view.writes, ...view.waits, ...view.settling]) know(token)
   for (const entry of view.history.toReversed()) {
     const token = ownersTokenOf(view, entry)
     if (token !== undefined) know(token).push(entry)
   }
-  return [...entries]
-    .map(([token, entries]) => ownerOf(view, token, entries))
+  const owner = ownerOf(view, view.mark, know(view.mark))
+  const owners = [...entries]
+    .map(([token, entries]) => (token === view.mark ? owner : ownerOf(view, token, entries)))
     .toSorted((a, b) => (isOlder(a.token, b.token) ? -1 : 1))
-    .filter((owner, i, owners) => !isAttempt(owner, owners[i + 1]))
+  return { owners: owners.filter((one, i) => !isAttempt(one, owners[i + 1])), owner }
 }
 
 /** The token of the owner that an entry is about. */

@@ -3,7 +3,7 @@ import { groupBy, sumBy } from '../../base/lists.ts'
 import { parseToken } from '../../base/token.ts'
 import { nameReason, nameRequest } from '../findings/wording.ts'
 import type { HistoryEntry } from '../history/history.ts'
-import { firstRemedy, type Advice } from '../remedies/advice.ts'
+import { firstRemedy, nothing, type Advice } from '../remedies/advice.ts'
 import { remedyFor, type Context } from '../remedies/remedies.ts'
 import type { ScopeView } from '../views.ts'
 import { HOUR, MINUTE, countOf, plainText, readable } from '../words.ts'
@@ -17,16 +17,24 @@ import { gaps } from './verdict.ts'
 export function adviseOnWrites(situation: Situation, overview: Context['overview']): Advice[][] {
   const { view, now, highMark } = situation
   const remedy: Remedy = (cause, entries) =>
-    remedyFor(cause, { ...contextOf(entries), scope: view.scope, overview })
+    remedyFor(cause, {
+      ...contextOf(entries),
+      scope: view.scope,
+      mark: readable(view.mark),
+      overview,
+    })
   const recent = view.history.filter(({ until }) => now - Date.parse(until) < HOUR)
   const stale = recent.filter(({ event }) => event === 'stale_write')
   // Under a mark that is too high, stale writes are not late.
   const forwarded = highMark === undefined ? stale.filter(wasLetThrough) : []
   const landedLate = [...forwarded, ...recent.filter(isOverlapped)]
+  const timedOut = recent.filter(
+    ({ event, result }) => event === 'outcome_unknown' && result === 'timeout',
+  )
   return [
     onStaleWrites(situation, stale, remedy),
     landedLate.length === 0 ? [] : remedy('landed_late', landedLate),
-    onTimeouts(recent),
+    timedOut.length === 0 ? [] : remedy('outcome_unknown', timedOut),
     ...mistakesIn(recent.filter((entry) => !isMeantToPass(entry, overview))).map(
       ({ cause, entries }) => firstRemedy(remedy(cause, entries)),
     ),
@@ -98,41 +106,21 @@ function onStaleWrites(
   stale: readonly HistoryEntry[],
   remedy: Remedy,
 ): Advice[] {
-  const { view, settings, late, highMark, now } = situation
+  const { view, settings, highMark, now } = situation
   // With leases, the next request for one gets a token above the mark.
   const isExternal = settings.leases !== true && view.raisedBy?.holder === undefined
   const isFarBelow = ({ token = '' }: HistoryEntry) =>
     isOutlier(parseToken(view.mark), parseToken(token))
   if (highMark !== undefined || (isExternal && stale.some(isFarBelow)))
     return remedy('mark_too_high', stale)
-  if (isExternal && stale.length > 0 && isUnowned(situation, view.mark)) {
-    return [
-      {
-        what: `Give ${sendersOf(stale)} a newer token.`,
-        why: `Tokens below ${readable(view.mark)} are stale. If your lock service issues lower ones, raise their generation.`,
-      },
-    ]
-  }
-  const refused = late.filter(({ passed }) => !passed)
-  const persistent = refused.findLast(({ count, until }) => count >= MANY && now - until < MINUTE)
-  if (persistent !== undefined)
-    return remedy(
-      'stale',
-      stale.filter(({ token }) => token === persistent.owner.token),
-    )
-  const why = 'The fence did its work: it kept stale writes from the API.'
-  return refused.length === 0 ? [] : [{ what: 'Nothing.', why, isNothing: true }]
-}
-
-function onTimeouts(recent: readonly HistoryEntry[]): Advice[] {
-  const timedOut = recent.filter(
-    ({ event, result }) => event === 'outcome_unknown' && result === 'timeout',
+  if (isExternal && stale.length > 0 && isUnowned(situation, view.mark))
+    return remedy('locked_out', stale)
+  const refused = stale.filter((entry) => !wasLetThrough(entry))
+  const persistent = groupBy(refused, ({ token }) => token).find(
+    (same) => sumBy(same, ({ count }) => count) >= MANY && now - Date.parse(same[0].until) < MINUTE,
   )
-  if (timedOut.length === 0) return []
-  return [
-    {
-      what: `Check what became of the writes of ${sendersOf(timedOut)} that timed out.`,
-      why: "The API may apply a write after its timeout, even after a newer owner's write.",
-    },
-  ]
+  if (persistent !== undefined) return remedy('stale', persistent)
+  return refused.length === 0
+    ? []
+    : [nothing('The fence did its work: it kept stale writes from the API.')]
 }

@@ -1,8 +1,7 @@
-import { groupBy, sumBy } from '../../base/lists.ts'
+import { groupBy } from '../../base/lists.ts'
 import type { LeaseView, Overview, ScopeView, Settings, WriteView } from '../views.ts'
 import type { HistoryEntry } from '../history/history.ts'
-import { HOUR, MINUTE, readable } from '../words.ts'
-import { OBSERVED } from './entries.ts'
+import { MINUTE, readable } from '../words.ts'
 import { highMarkOf, sinceReset, type HighMark } from './high-mark.ts'
 import { grantingTo, isOlder, ownersOf, senderOf, wasSetManually, type Owner } from './owners.ts'
 
@@ -19,8 +18,6 @@ export interface Situation {
   readonly waiting: readonly Waiting[]
   /** What they wait for, or would have to wait for. */
   readonly blocker: Blocker | undefined
-  /** Owners whose writes came too late in the last hour. The latest comes last. */
-  readonly late: readonly Late[]
   /** Set if the mark seems to be wrong. */
   readonly highMark: HighMark | undefined
 }
@@ -69,14 +66,6 @@ export type Blocker =
 
 export type Behind<Kind extends Blocker['is']> = Extract<Blocker, { is: Kind }>
 
-export interface Late {
-  readonly owner: Owner
-  readonly count: number
-  readonly until: number
-  /** They were forwarded anyway, because the route is in observe mode. */
-  readonly passed: boolean
-}
-
 /** A client that was turned away within this time may still want the scope. */
 export const ASKS_AGAIN = 5 * MINUTE
 
@@ -88,37 +77,13 @@ const SILENT = 2 * MINUTE
 
 export function situationOf(whole: ScopeView, settings: ScopeSettings, now: number): Situation {
   const view = sinceReset(whole)
-  const owners = ownersOf(view)
-  const found = owners.find(({ token }) => token === view.mark)
-  const owner = found ?? {
-    token: view.mark,
-    name: undefined,
-    tookOver: undefined,
-    endedAt: undefined,
-    entries: [],
-  }
+  const { owners, owner } = ownersOf(view)
   const waiting = [...waitsOf(view, owner, now), ...asksOf(view)].toSorted(
     (a, b) => Number(b.owns) - Number(a.owns) || a.since - b.since,
   )
   const isOwnerWaiting = waiting.some(({ owns }) => owns)
-  return {
-    view,
-    settings,
-    now,
-    owners,
-    owner,
-    waiting,
-    blocker: blockerOf(view, settings, owner, isOwnerWaiting, now),
-    highMark: highMarkOf(view, now),
-    late: owners
-      .flatMap((each) => [lateOf(each, true, now), lateOf(each, false, now)].flat())
-      .toSorted((a, b) => a.until - b.until),
-  }
-}
-
-/** The last request for the lease that was refused under the current mark. */
-export function lastAskOf({ history, raisedAt }: ScopeView): HistoryEntry | undefined {
-  return history.find(({ event, until }) => event === 'lease_refused' && until >= raisedAt)
+  const blocker = blockerOf(view, settings, owner, isOwnerWaiting, now)
+  return { view, settings, now, owners, owner, waiting, blocker, highMark: highMarkOf(view, now) }
 }
 
 /** The display name of a token's owner. Adds the token if an earlier owner has the same name as the newest. */
@@ -253,16 +218,6 @@ function heardFrom({ writes }: ScopeView, { entries }: Owner, lease: LeaseView):
     ...signs.map(({ until }) => Date.parse(until)),
     ...own.map(({ since }) => Date.parse(since)),
   )
-}
-
-function lateOf(owner: Owner, passed: boolean, now: number): Late[] {
-  const late = owner.entries.filter(
-    ({ event, until, result }) =>
-      event === 'stale_write' && (result === OBSERVED) === passed && now - Date.parse(until) < HOUR,
-  )
-  if (late.length === 0) return []
-  const until = Math.max(...late.map(({ until }) => Date.parse(until)))
-  return [{ owner, count: sumBy(late, ({ count }) => count), until, passed }]
 }
 
 /** Whether this token has no owner, because an operator set the mark to it. */

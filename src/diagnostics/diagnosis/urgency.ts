@@ -1,14 +1,7 @@
 /** How urgent the state of a scope is. The findings, the page and `show` all use this one judgement. */
 import type { WriteView } from '../views.ts'
 import { MINUTE } from '../words.ts'
-import {
-  ASKS_AGAIN,
-  isUnowned,
-  lastAskOf,
-  type Blocker,
-  type Situation,
-  type Waiting,
-} from './situation.ts'
+import { ASKS_AGAIN, isUnowned, type Blocker, type Situation, type Waiting } from './situation.ts'
 
 export type Urgency =
   /** A client has waited for longer than the settings allow. */
@@ -31,7 +24,7 @@ export type Urgency =
 export const LONG = 10_000
 
 /** A wait that ends within this time is not worth a warning. */
-export const SOON = 30_000
+const SOON = 30_000
 /** The same for a settle, which by default lasts up to a minute. */
 const ROUTINE_SETTLE = 2 * MINUTE
 
@@ -39,12 +32,14 @@ const ROUTINE_SETTLE = 2 * MINUTE
 const TOLERANCE = 30_000
 
 export function urgencyOf(situation: Situation): Urgency {
-  const { view, settings, highMark, late, now } = situation
+  const { view, settings, highMark, now } = situation
   const wait = waitOf(situation)
   if (highMark !== undefined && wait !== 'stuck') return 'high mark'
   if (wait !== undefined) return wait
   if (keepsOthersOut(situation)) return 'waiting'
-  const isStillWriting = late.some(({ until }) => now - until < MINUTE)
+  const isStillWriting = view.history.some(
+    ({ event, until }) => event === 'stale_write' && now - Date.parse(until) < MINUTE,
+  )
   // With leases, the next request for one gets a token above the mark.
   if (isStillWriting && !settings.leases && isUnowned(situation, view.mark)) return 'locked out'
   return unansweredMs(view.writes, now) > SOON ? 'slow' : 'none'
@@ -53,7 +48,9 @@ export function urgencyOf(situation: Situation): Urgency {
 /** Whether a silent holder keeps the lease for long, and a request for it was just refused. Nobody need wait for it. */
 function keepsOthersOut({ view, blocker, now }: Situation): boolean {
   if (blocker?.is !== 'lease' || !blocker.isSilent) return false
-  const ask = lastAskOf(view)
+  const ask = view.history.find(
+    ({ event, until }) => event === 'lease_refused' && until >= view.raisedAt,
+  )
   const isWanted = ask !== undefined && now - Date.parse(ask.until) < ASKS_AGAIN
   return isWanted && blocker.unblockedBy - now > SOON
 }

@@ -12,6 +12,10 @@ export interface Advice {
   readonly isNothing?: true
 }
 
+export function nothing(why: string): Advice {
+  return { what: 'Nothing.', why, isNothing: true }
+}
+
 /** Makes one remedy of steps that belong together. */
 export function inSequence(steps: readonly Advice[]): Advice[] {
   return steps.map((step, i) => (i === 0 ? step : { ...step, isNextStep: true }))

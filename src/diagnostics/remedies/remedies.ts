@@ -16,6 +16,7 @@ export interface Context {
   readonly request?: string | undefined
   readonly route?: string | undefined
   readonly scope?: string | undefined
+  readonly mark?: string | undefined
   /** That of an older release lacks some fields. */
   readonly overview?: Partial<Overview> | undefined
 }
@@ -24,6 +25,7 @@ interface Facts extends Pick<Overview, 'launch' | 'leases' | 'upstream'> {
   readonly who: string
   readonly request: string
   readonly scope: string
+  readonly mark: string
   /** The names that the route allows, if its workers name their scopes. */
   readonly patterns: readonly string[] | undefined
 }
@@ -33,11 +35,12 @@ type Remedy = (facts: Facts) => Advice[]
 /** `cause` is a key of the table, or a status of the API. */
 export function remedyFor(cause: string, context: Context = {}): Advice[] {
   const { who = 'the client', request = 'such a request', scope = '', route, overview } = context
+  const { mark = 'the mark' } = context
   const { launch, leases = false, upstream = '', routes = [] } = overview ?? {}
   const patterns = routes.find((one) => one.route === route && one.declare)?.declare
   const remedy = REMEDIES.get(Number(cause) > 0 ? causeOfStatus(Number(cause)) : cause)
   if (remedy === undefined) return [{ what: `Read the responses that ${who} gets.` }]
-  return remedy({ who, request, scope, patterns, launch, leases, upstream })
+  return remedy({ who, request, scope, mark, patterns, launch, leases, upstream })
 }
 
 function causeOfStatus(status: number): string {
@@ -133,6 +136,12 @@ const OF_API: Readonly<Record<string, Remedy>> = {
   api_error: readApiLog,
   reset: readApiLog,
   timeout: readApiLog,
+  outcome_unknown: ({ who }) => [
+    {
+      what: `Check what became of the writes of ${who} that timed out.`,
+      why: "The API may apply a write after its timeout, even after a newer owner's write.",
+    },
+  ],
   rejected: ({ upstream }) => {
     const host = URL.canParse(upstream) ? new URL(upstream).host : ''
     const example = host === '' ? '' : `, such as ${readable(host, 100)}`
@@ -164,6 +173,12 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
       what: 'Only if your lock service never issued this mark, reset it instead. If it did, even before a restart, a reset lets stale owners write again.',
       why: `First correct the sender of the wrong token, set token.max, and stop all proxies. Then run this ${IN_PLACE}, with a fresh TOKEN from the lock service.`,
       command: command(storeCommand(launch, 'reset', '--yes'), scope, 'TOKEN'),
+    },
+  ],
+  locked_out: ({ who, mark }) => [
+    {
+      what: `Give ${who} a newer token.`,
+      why: `Tokens below ${mark} are stale. If your lock service issues lower ones, raise their generation.`,
     },
   ],
   below_floor: () => [

@@ -9,15 +9,16 @@ import type { Described } from '../findings/wording.ts'
 import { STALE } from '../records/types.ts'
 import { firstRemedy, type Advice } from '../remedies/advice.ts'
 import type { Overview } from '../views.ts'
-import { countOf, counted, listFirst, listNames, readable, zonedTime } from '../words.ts'
 import {
-  describeNames,
-  describeRoutes,
-  FULL,
-  SHORT,
-  type NameLine,
-  type RouteLines,
-} from './table.ts'
+  countOf,
+  counted,
+  listFirst,
+  listNames,
+  readable,
+  zonedTime,
+  type RichText,
+} from '../words.ts'
+import { describeNames, describeRoutes, FULL, SHORT, type RouteLines } from './table.ts'
 
 export interface Statement extends Described {
   readonly severity: Severity
@@ -29,13 +30,12 @@ export interface Status {
   /** The other findings that are no notes. */
   readonly problems: readonly Statement[]
   readonly routes: readonly RouteLines[]
-  readonly names: readonly NameLine[]
+  /** In `NAME_COLUMNS`. */
+  readonly names: readonly RichText[]
   readonly notes: readonly Statement[]
   /** For the headline and the problems. */
   readonly advice: readonly Advice[]
 }
-
-export const ALL_IS_WELL = 'All is well.'
 
 /** Further findings of one kind are only counted. */
 const MAX_OF_KIND = { full: 6, short: 3 }
@@ -48,15 +48,13 @@ export function describeStatus(overview: Overview, linksScopes = false): Status 
   const now = Date.parse(overview.now)
   const findings = withoutRepetitions(overview)
   const problems = findings.filter(isProblem)
+  const notes = findings.filter((one) => !isProblem(one))
   const advised = problems.filter((one) => !(linksScopes && 'scopes' in one))
   return {
     ...withHeadline(describeAll(problems, overview), problems[0], overview),
     routes: describeRoutes(overview.routes, FULL, now),
     names: describeNames(overview.names ?? [], FULL, now),
-    notes: describeAll(
-      findings.filter((one) => !isProblem(one)),
-      overview,
-    ),
+    notes: describeAll(notes, overview),
     advice: adviceOn(advised, overview),
   }
 }
@@ -186,7 +184,7 @@ function describeHealth({ routes, total, now }: Overview): Statement {
   const refused = stale === 0 ? '' : ` ${countOf(stale, 'stale write', 'was', 'were')} refused.`
   return {
     severity: 'note',
-    title: ALL_IS_WELL,
+    title: 'All is well.',
     text: `${countOf(fenced, 'write', 'has', 'have')} passed the fence since ${zonedTime(since, Date.parse(now))}.${refused}`,
     detail: `${countOf(total, 'scope', 'has', 'have')} a mark.`,
     advice: [],

@@ -2,34 +2,40 @@
 import { groupBy, maxBy, roundRobin, sumBy } from '../../base/lists.ts'
 import type { NameView, RefusalView, RouteView } from '../findings/finding.ts'
 import { nameReason, nameRequest, nameSender, nameUserAgent } from '../findings/wording.ts'
-import { ago, countOf, duration, readable, thousands } from '../words.ts'
+import {
+  ago,
+  countOf,
+  duration,
+  readable,
+  thousands,
+  type Column,
+  type RichText,
+} from '../words.ts'
 
 export interface RouteLines {
   readonly name: string
   readonly mode: string
   /** Its writes, in a few words. */
   readonly text: string
-  readonly rows: readonly RowLine[]
+  /** In `REFUSAL_COLUMNS`. */
+  readonly rows: readonly RichText[]
 }
 
-export interface RowLine {
-  readonly count: string
-  /** What became of the writes. */
-  readonly handling: string
-  readonly isRefused: boolean
-  readonly reason: string
-  readonly request: string
-  readonly sender: string
-  /** Empty if there was none. */
-  readonly userAgent: string
-  readonly last: string
-}
+export const REFUSAL_COLUMNS: readonly Column[] = [
+  { title: 'WRITES', align: 'right' },
+  { title: 'RESULT' },
+  { title: 'REASON', atLeast: 12 },
+  { title: 'REQUEST', atLeast: 16 },
+  { title: 'SENDER', atLeast: 9 },
+  { title: 'USER-AGENT', atLeast: 10 },
+  { title: 'LAST', spare: 1 },
+]
 
-export interface NameLine {
-  readonly writes: string
-  readonly name: string
-  readonly last: string
-}
+export const NAME_COLUMNS: readonly Column[] = [
+  { title: 'WRITES', align: 'right' },
+  { title: 'NAME', atLeast: 16 },
+  { title: 'LAST' },
+]
 
 /** How much a table lists. Each reason of a route gets an equal share of the rows, from `least` to `most`. */
 interface Size {
@@ -123,19 +129,19 @@ function byProgram(rows: readonly RefusalView[]): RefusalView[] {
   return roundRobin(groupBy(rows, programOf).flat(), programOf)
 }
 
-function describeRow(row: RefusalView, { mode }: RouteView, now: number): RowLine {
+function describeRow(row: RefusalView, { mode }: RouteView, now: number): RichText {
   const { count, reason, handling, isRest, method, sender, until, name } = row
   const hasExample = method !== ''
-  return {
-    count: thousands(count),
-    handling: describeDisposition(row, mode),
-    isRefused: handling !== 'passed',
-    reason: name === undefined ? nameReason(reason) : `name not allowed: ${readable(name, 30)}`,
-    request: hasExample ? `${isRest ? 'others, the last: ' : ''}${nameRequest(row)}` : 'others',
-    sender: hasExample ? nameSender(sender) : '',
-    userAgent: nameUserAgent(row.userAgent),
-    last: ago(until, now),
-  }
+  const result = describeDisposition(row, mode)
+  return [
+    thousands(count),
+    handling === 'passed' ? result : { text: result, is: 'refused' },
+    name === undefined ? nameReason(reason) : `name not allowed: ${readable(name, 30)}`,
+    hasExample ? `${isRest ? 'others, the last: ' : ''}${nameRequest(row)}` : 'others',
+    hasExample ? nameSender(sender) : '',
+    nameUserAgent(row.userAgent),
+    ago(until, now),
+  ]
 }
 
 function describeDisposition(
@@ -147,17 +153,15 @@ function describeDisposition(
   return reason === 'overlapped' ? 'let through' : 'would be refused'
 }
 
-export function describeNames(names: readonly NameView[], size: Size, now: number): NameLine[] {
+export function describeNames(names: readonly NameView[], size: Size, now: number): RichText[] {
   const listed = names.filter(({ name }) => name !== undefined)
   const hidden = listed.slice(size.names)
   const others = names.filter(({ name }) => name === undefined)
   // The first of several uses is the latest.
-  const describe = (name: string, uses: readonly NameView[]) =>
-    uses.slice(0, 1).map(({ until }) => ({
-      writes: thousands(sumBy(uses, ({ writes }) => writes)),
-      name,
-      last: ago(until, now),
-    }))
+  const describe = (name: string, uses: readonly NameView[]) => {
+    const writes = thousands(sumBy(uses, (use) => use.writes))
+    return uses.slice(0, 1).map(({ until }) => [writes, name, ago(until, now)])
+  }
   return [
     ...listed.slice(0, size.names).flatMap((use) => describe(readable(use.name ?? ''), [use])),
     ...describe(`(${countOf(hidden.length, 'more name')})`, hidden),

@@ -2,13 +2,13 @@
 import { useState } from 'preact/hooks'
 import { historyLinesOf, type HistoryLine } from '../diagnosis/history-lines.ts'
 import type { HistoryEntry } from '../history/history.ts'
-import { readable } from '../words.ts'
-import { Table } from './table.tsx'
-import { day, second } from './time.ts'
+import { readable, type RichText } from '../words.ts'
+import { Table } from './text.tsx'
+import { dayAndTime } from './time.ts'
 
 const NEWEST = 12
 
-const COLUMNS = ['Time', 'Event', 'Token', 'Mark', 'Who', 'What']
+const COLUMNS = ['TIME', 'EVENT', 'TOKEN', 'MARK', 'WHO', 'WHAT'].map((title) => ({ title }))
 
 export function History({ entries, now }: { entries: readonly HistoryEntry[]; now: number }) {
   const [all, setAll] = useState(false)
@@ -18,11 +18,7 @@ export function History({ entries, now }: { entries: readonly HistoryEntry[]; no
   return (
     <section class="history">
       <h3>What happened</h3>
-      <Table label="History" columns={COLUMNS}>
-        {shown.map((line, i) => (
-          <Row key={lines.length - i} line={line} now={now} />
-        ))}
-      </Table>
+      <Table label="History" columns={COLUMNS} rows={shown.map((line) => cellsOf(line, now))} />
       {shown.length < lines.length && (
         <button type="button" onClick={() => setAll(true)}>
           Show {lines.length - shown.length} older
@@ -32,24 +28,14 @@ export function History({ entries, now }: { entries: readonly HistoryEntry[]; no
   )
 }
 
-function Row({ line, now }: { line: HistoryLine; now: number }) {
+function cellsOf(line: HistoryLine, now: number): RichText {
   const { until, event, tone, token, mark, who, address, what } = line
-  const at = Date.parse(until)
-  return (
-    <tr>
-      <td>
-        <time dateTime={until}>
-          {day(at) !== day(now) && day(at)} {second(at)}
-        </time>
-      </td>
-      <td class={`name ${tone ?? ''}`}>{readable(event)}</td>
-      <td>{readable(token)}</td>
-      <td>{readable(mark)}</td>
-      <td class="name">
-        {readable(who, 40)}
-        {address !== '' && <span class="say">{readable(address, 50)}</span>}
-      </td>
-      <td class="name">{readable(what, 160)}</td>
-    </tr>
-  )
+  return [
+    dayAndTime(Date.parse(until), now),
+    tone === undefined ? readable(event) : { text: event, is: tone },
+    readable(token),
+    readable(mark),
+    readable(who, 40) + (address === '' ? '' : ` (${readable(address, 50)})`),
+    readable(what, 160),
+  ]
 }

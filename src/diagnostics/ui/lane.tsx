@@ -1,7 +1,9 @@
-import type { Lane } from '../diagnosis/diagnosis.ts'
-import { clockTime } from '../words.ts'
+import { groupBy, sumBy } from '../../base/lists.ts'
+import type { Dot, Lane, Span } from '../diagnosis/lanes.ts'
+import { countOf, duration } from '../words.ts'
 import type { View } from './glide.ts'
-import { Refused, Unknown } from './dots.tsx'
+import { Badge, LABELS } from './key.tsx'
+import { dayAndTime } from './time.ts'
 
 /** The height of a bar. Must match page.css. */
 const BAR = 18
@@ -12,8 +14,6 @@ export interface Scale extends View {
   /** In pixels. */
   readonly width: number
   readonly x: (at: number | Date) => number
-  /** Formats a time with the precision of the axis. */
-  readonly time: (at: number | Date) => string
 }
 
 interface RowProps {
@@ -23,45 +23,34 @@ interface RowProps {
 }
 
 export function LaneRow({ lane, scale, isFirst }: RowProps) {
-  const { name, token, isOwner, note, tookOver } = lane
-  const isCut = tookOver !== undefined && tookOver < scale.from
-  const began = isCut ? `since ${clockTime(tookOver, scale.now)}` : ''
+  const { name, token = 'asks for the lease', isOwner, tookOver } = lane
+  const { from, now, x } = scale
   return (
     <li class={isOwner ? 'owner' : undefined}>
       <div class="says">
         <p>
-          <b>{name}</b>
-          {token !== undefined && <span class="token"> {token}</span>}
-          {isCut && !note?.text.includes(began) && <span class="since"> {began}</span>}
+          <b>{name}</b> <span class="token">{token}</span>{' '}
+          {tookOver !== undefined && <span>took over {dayAndTime(tookOver, now)}</span>}
         </p>
-        {note !== undefined && <p class={`note ${note.tone ?? ''}`}>{note.text}</p>}
-        <p class="unseen">{describeLane(lane, scale.now)}</p>
+        <Note lane={lane} now={now} />
+        <p class="unseen">{describeLane(lane, now)}</p>
       </div>
-      {tookOver !== undefined && !isCut && !isFirst && (
-        <Takeover at={tookOver} lane={lane} scale={scale} />
+      {tookOver !== undefined && tookOver >= from && !isFirst && (
+        <i class="fence" style={{ left: `${x(tookOver)}px` }} />
       )}
       <Bar lane={lane} scale={scale} />
     </li>
   )
 }
 
-/** The width of "took over 03:08:06". */
-const LABEL_PX = 150
-
-/** A line from the previous owner's lane, with the time if it fits left of the bar. */
-function Takeover({ at, lane, scale }: { at: number; lane: Lane; scale: Scale }) {
-  const x = scale.x(at)
-  const hasRoom = x > LABEL_PX && lane.spans.every(({ from }) => from >= at)
-  return (
-    <>
-      <i class="fence" style={{ left: `${x}px` }} />
-      {hasRoom && (
-        <span class="took" style={{ width: `${x - 8}px` }}>
-          took over {scale.time(at)}
-        </span>
-      )}
-    </>
-  )
+/** Names the end of the bar. If that delays nobody, refused writes matter more. */
+function Note({ lane: { spans, dots }, now }: { lane: Lane; now: number }) {
+  const last = spans.at(-1)
+  const state = last && last.is !== 'owns' && `${LABELS[last.is]} for ${duration(now - last.from)}`
+  if (last?.is === 'open' || last?.is === 'waits') return <p class="wait">{state}</p>
+  const refused = sumBy(dots, ({ is, count }) => (is === 'refused' ? count : 0))
+  if (refused > 0) return <p class="refused">{countOf(refused, 'stale write')} refused</p>
+  return state ? <p>{state}</p> : null
 }
 
 /** Minimum distances between dots. */
@@ -91,12 +80,11 @@ function Bar({ lane: { spans, dots, unblockedBy }, scale }: { lane: Lane; scale:
         const kind = over !== undefined && at > over.from ? 'write unowned' : 'write'
         return <path key={at} class={kind} d={`M${x(at)} ${MIDDLE - half}v${2 * half}`} />
       })}
-      {sparse(shown, 'refused', x, SIGNS_PX).map(({ at }) => (
-        <Refused key={at} x={x(at)} y={MIDDLE} />
-      ))}
-      {sparse(shown, 'unknown', x, SIGNS_PX).map(({ at }) => (
-        <Unknown key={at} x={x(at)} y={MIDDLE} />
-      ))}
+      {(['refused', 'unknown'] as const).map((is) =>
+        sparse(shown, is, x, SIGNS_PX).map(({ at }) => (
+          <Badge key={at} is={is} x={x(at)} y={MIDDLE} />
+        )),
+      )}
       {unblockedBy !== undefined && unblockedBy > now && now < to && (
         <>
           <path class="hope" d={`M${x(now)} ${MIDDLE}H${Math.min(width, x(unblockedBy))}`} />
@@ -107,7 +95,7 @@ function Bar({ lane: { spans, dots, unblockedBy }, scale }: { lane: Lane; scale:
   )
 }
 
-function Part({ span: { is, from, to }, scale }: { span: Lane['spans'][number]; scale: Scale }) {
+function Part({ span: { is, from, to }, scale }: { span: Span; scale: Scale }) {
   const { now, x } = scale
   // The last write before a silence is within the bar, not on its edge.
   const left = Math.max(0, x(from) + (is === 'quiet' ? 3 : 0))
@@ -122,7 +110,6 @@ function Part({ span: { is, from, to }, scale }: { span: Lane['spans'][number]; 
       width={Math.max(2, right - left - 2 * edge)}
       height={BAR - 2 * edge}
       rx="2"
-      {...(is === 'over' ? { fill: 'url(#hatch)' } : {})}
     />
   )
 }
@@ -135,7 +122,7 @@ function Cut({ x }: { x: number }) {
 /** The dots of one kind, without those that would touch the one before. */
 function sparse(
   dots: Lane['dots'],
-  kind: Lane['dots'][number]['is'],
+  kind: Dot['is'],
   x: (at: number) => number,
   gap: number,
 ): Lane['dots'] {
@@ -151,19 +138,11 @@ function sparse(
 }
 
 /** Describes a lane for screen readers. */
-function describeLane({ tookOver, spans, dots, unblockedBy }: Lane, now: number): string {
-  const time = (at: number) => clockTime(at, now)
-  const since = (kind: Lane['spans'][number]['is']) => spans.find(({ is }) => is === kind)?.from
-  const first = (kind: Lane['dots'][number]['is']) => dots.find(({ is }) => is === kind)?.at
-  const facts: readonly (readonly [string, number | undefined])[] = [
-    ['owner from', tookOver],
-    ['not heard from since', since('quiet')],
-    ['no longer owner since', since('over')],
-    ['late writes refused from', first('refused')],
-    ['a write with unknown outcome at', first('unknown')],
-    ['a write in flight since', since('open')],
-    ['waits since', since('waits')],
-    ['continues no later than', unblockedBy],
-  ]
-  return facts.flatMap(([what, at]) => (at === undefined ? [] : `${what} ${time(at)}`)).join(', ')
+function describeLane({ spans, dots, unblockedBy }: Lane, now: number): string {
+  const firstDots = groupBy(dots, ({ is }) => is).map(([first]) => first)
+  return [
+    ...spans.map(({ is, from }) => `${LABELS[is]} since ${dayAndTime(from, now)}`),
+    ...firstDots.map(({ is, at }) => `${LABELS[is]}, first at ${dayAndTime(at, now)}`),
+    ...(unblockedBy === undefined ? [] : [`continues by ${dayAndTime(unblockedBy, now)}`]),
+  ].join('; ')
 }

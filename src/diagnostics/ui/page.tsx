@@ -105,17 +105,6 @@ function Page() {
           {lost === undefined && status && <Statements statements={status.problems} />}
         </section>
         {!isAboutScopes && deployment}
-        <svg class="defs" aria-hidden="true">
-          <pattern
-            id="hatch"
-            width="6"
-            height="6"
-            patternUnits="userSpaceOnUse"
-            patternTransform="rotate(45)"
-          >
-            <path class="hatch" d="M0 0v6" />
-          </pattern>
-        </svg>
         {responses && <Groups groups={groupScopes(responses.overview)} current={name} />}
         <article aria-labelledby="scope" hidden={name === undefined}>
           <h2 id="scope" ref={heading} tabIndex={-1}>
@@ -135,10 +124,6 @@ function noResponse(since: number | undefined): string {
   return since === undefined ? 'No response from the proxy.' : `No response since ${second(since)}.`
 }
 
-function linkProps(scope: string, current: string | undefined) {
-  return { href: linkTo(scope), 'aria-current': scope === current ? 'true' : undefined } as const
-}
-
 function Groups({ groups, current }: { groups: readonly Group[]; current: string | undefined }) {
   return (
     <nav aria-label="Scopes">
@@ -146,11 +131,11 @@ function Groups({ groups, current }: { groups: readonly Group[]; current: string
         <section key={title}>
           <h2>{title}</h2>
           <ul>
-            {scopes.map(({ scope, name, text }) => (
+            {scopes.map(({ scope, text }) => (
               <li key={scope}>
-                <a {...linkProps(scope, current)}>
+                <a href={linkTo(scope)} aria-current={scope === current || undefined}>
                   <span class={`dot ${tone ?? ''}`} />
-                  <span class="name">{name}</span>
+                  <span class="name">{readable(scope)}</span>
                   <span class="say">{text}</span>
                 </a>
               </li>

@@ -1,5 +1,5 @@
 /** Chooses the time range and the lanes of a timeline. */
-import type { Lane } from '../diagnosis/diagnosis.ts'
+import type { Dot, Lane, Span } from '../diagnosis/lanes.ts'
 
 export interface Range {
   readonly from: number
@@ -104,11 +104,11 @@ function eventsOf({ tookOver, spans, dots }: Lane): number[] {
   ]
 }
 
-function isOpen({ is }: Lane['spans'][number]): boolean {
+function isOpen({ is }: Span): boolean {
   return is === 'open' || is === 'waits'
 }
 
-function timesOf(dots: Lane['dots'], kind: Lane['dots'][number]['is']): number[] {
+function timesOf(dots: Lane['dots'], kind: Dot['is']): number[] {
   return inOrder(dots.filter(({ is }) => is === kind).map(({ at }) => at))
 }
 

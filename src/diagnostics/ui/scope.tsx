@@ -1,10 +1,11 @@
 import type { Overview, Problem, ScopeView } from '../views.ts'
-import { diagnosisOf, type RichText } from '../diagnosis/diagnosis.ts'
+import { diagnosisOf } from '../diagnosis/diagnosis.ts'
 import { scopeSettingsOf } from '../diagnosis/situation.ts'
 import { describeScopeStatus } from '../status/of-scope.ts'
 import { command } from '../words.ts'
 import { AdviceList, Command } from './advice.tsx'
 import { History } from './history.tsx'
+import { Text } from './text.tsx'
 import { Timeline } from './timeline.tsx'
 
 interface ScopeProps {
@@ -17,12 +18,8 @@ interface ScopeProps {
 /** The diagnosis of one scope. */
 export function Scope({ found, overview, now }: ScopeProps) {
   if ('detail' in found) return <p class="verdict">{found.detail}</p>
-  const { mark, verdict, lanes, advice } = diagnosisOf(
-    found,
-    scopeSettingsOf(overview),
-    now,
-    overview,
-  )
+  const settings = scopeSettingsOf(overview)
+  const { mark, verdict, lanes, advice } = diagnosisOf(found, settings, now, overview)
   return (
     <>
       <p class="say">{mark}</p>
@@ -39,17 +36,5 @@ export function Scope({ found, overview, now }: ScopeProps) {
       </section>
       <History entries={found.history} now={now} />
     </>
-  )
-}
-
-function Text({ words }: { words: RichText }) {
-  return words.map((part) =>
-    typeof part === 'string' ? (
-      part
-    ) : part.is === 'strong' ? (
-      <b>{part.text}</b>
-    ) : (
-      <em class={part.is}>{part.text}</em>
-    ),
   )
 }

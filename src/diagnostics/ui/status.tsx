@@ -1,10 +1,9 @@
 /** The findings, and the table of routes. */
-import type { RouteLines } from '../status/table.ts'
+import { NAME_COLUMNS, REFUSAL_COLUMNS, type RouteLines } from '../status/table.ts'
 import type { Statement, Status } from '../status/status.ts'
 import { AdviceList } from './advice.tsx'
-import { Names } from './names.tsx'
 import { Sign } from './sign.tsx'
-import { Table } from './table.tsx'
+import { Table } from './text.tsx'
 
 export function Statements({ statements }: { statements: readonly Statement[] }) {
   return statements.map(({ severity, title, text, detail }, i) => (
@@ -36,14 +35,19 @@ export function Deployment({ status }: { status: Status }) {
   return (
     <div class="deployment">
       {routes.length > 0 && (
-        <section class="routes">
+        <section>
           <h2>Routes</h2>
           {routes.map((route) => (
             <Route key={route.mode + route.name} route={route} />
           ))}
         </section>
       )}
-      {names.length > 0 && <Names names={names} />}
+      {names.length > 0 && (
+        <section>
+          <h2>Names in use</h2>
+          <Table label="Names in use" columns={NAME_COLUMNS} rows={names} />
+        </section>
+      )}
       {advice.length > 0 && (
         <section class="todo">
           <h2>What to do</h2>
@@ -76,23 +80,8 @@ function Route({ route: { name, mode, text, rows } }: { route: RouteLines }) {
         <span class="say">{text}</span>
       </p>
       {rows.length > 0 && (
-        <Table label={`Refusals of ${name}`} columns={COLUMNS}>
-          {rows.map(
-            ({ count, handling, isRefused, reason, request, sender, userAgent, last }, i) => (
-              <tr key={i}>
-                <td>{count}</td>
-                <td class={isRefused ? 'refused' : undefined}>{handling}</td>
-                <td>{reason}</td>
-                <td class="name">{request}</td>
-                <td class="name">{userAgent === '' ? sender : `${sender} (${userAgent})`}</td>
-                <td>{last}</td>
-              </tr>
-            ),
-          )}
-        </Table>
+        <Table label={`Refusals of ${name}`} columns={REFUSAL_COLUMNS} rows={rows} />
       )}
     </div>
   )
 }
-
-const COLUMNS = ['Writes', 'Result', 'Reason', 'Request', 'Sender', 'Last']

@@ -1,20 +1,20 @@
 /** Formats local times. */
 
-const MINUTE = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit' })
-const SECOND = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' })
-const DAY = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' })
-
 /** `03:16` */
-export function minute(at: number | Date): string {
-  return MINUTE.format(at)
-}
+export const minute = formatter({ hour: '2-digit', minute: '2-digit' })
 
 /** `03:16:10` */
-export function second(at: number | Date): string {
-  return SECOND.format(at)
-}
+export const second = formatter({ timeStyle: 'medium' })
 
 /** `17 Dec` */
-export function day(at: number | Date): string {
-  return DAY.format(at)
+export const day = formatter({ day: 'numeric', month: 'short' })
+
+/** Leaves out the day if it is today. */
+export function dayAndTime(at: number, now: number): string {
+  return day(at) === day(now) ? second(at) : `${day(at)} ${second(at)}`
+}
+
+function formatter(options: Intl.DateTimeFormatOptions): (at: number | Date) => string {
+  const format = new Intl.DateTimeFormat('en-GB', options)
+  return (at) => format.format(at)
 }

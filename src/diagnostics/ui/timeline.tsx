@@ -1,12 +1,11 @@
 import { scaleTime } from 'd3-scale'
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
-import type { Lane } from '../diagnosis/diagnosis.ts'
-import { clockTime } from '../words.ts'
+import type { Lane } from '../diagnosis/lanes.ts'
 import { useGlide } from './glide.ts'
 import { Key } from './key.tsx'
 import { LaneRow, type Scale } from './lane.tsx'
 import { layOut } from './range.ts'
-import { day, minute, second } from './time.ts'
+import { day, dayAndTime, minute, second } from './time.ts'
 
 interface TimelineProps {
   readonly lanes: readonly Lane[]
@@ -36,7 +35,7 @@ function Plot({ lanes, now, width }: TimelineProps & { readonly width: number })
   const view = useGlide({ ...range, now }, width)
   const x = scaleTime([view.from, view.to], [0, width])
   const ticks = x.ticks(Math.max(2, Math.floor(width / 200)))
-  const scale: Scale = { ...view, x, width, time: hasSeconds(ticks) ? second : minute }
+  const scale: Scale = { ...view, x, width }
   const latest = earlier.at(-1)
 
   return (
@@ -45,11 +44,14 @@ function Plot({ lanes, now, width }: TimelineProps & { readonly width: number })
         <p class="left-out">
           {earlier.length === 1 ? 'Before: ' : `${earlier.length} earlier owners, most recently: `}
           <b>{latest.name}</b> {latest.token}
-          {latest.tookOver !== undefined && `, from ${clockTime(latest.tookOver, now)}`}
+          {latest.tookOver !== undefined && `, from ${dayAndTime(latest.tookOver, now)}`}
         </p>
       )}
       <div class="plot">
         <svg class="grid" aria-hidden="true">
+          <pattern id="hatch" width="6" height="6" patternUnits="userSpaceOnUse">
+            <path class="hatch" d="M-1 1l2-2M0 6l6-6M5 7l2-2" />
+          </pattern>
           {ticks.map((tick) => (
             <line key={tick.getTime()} x1={x(tick)} x2={x(tick)} y2="100%" />
           ))}
@@ -73,7 +75,8 @@ const HALF_TIME_PX = 32
 const HALF_NOW_PX = 16
 
 function Axis({ ticks, scale }: { readonly ticks: readonly Date[]; readonly scale: Scale }) {
-  const { x, now, to, width, time } = scale
+  const { x, now, to, width } = scale
+  const time = ticks.some((tick) => tick.getSeconds() !== 0) ? second : minute
   // If the range ends in the past, the "now" label stays at the right edge.
   const nowX = Math.min(x(now), width - HALF_NOW_PX)
   const hasRoom = (at: number) =>
@@ -92,10 +95,6 @@ function Axis({ ticks, scale }: { readonly ticks: readonly Date[]; readonly scal
       <b style={{ left: `${nowX}px` }}>{now > to ? 'now ›' : 'now'}</b>
     </div>
   )
-}
-
-function hasSeconds(times: readonly Date[]): boolean {
-  return times.some((time) => time.getSeconds() !== 0)
 }
 
 function isMidnight(time: Date): boolean {

@@ -21,8 +21,8 @@ import {
 const diagnose = (view: ScopeView) => diagnosisOf(view, SETTINGS, NOW)
 const verdict = (view: ScopeView) => plainText(diagnose(view).verdict)
 const advice = (view: ScopeView) => diagnose(view).advice.map(({ what, why }) => `${what} ${why}`)
-const notes = ({ lanes }: Diagnosis) =>
-  lanes.map(({ name, token = '', note }) => `${name} ${token}: ${note?.text ?? ''}`)
+const ends = ({ lanes }: Diagnosis) =>
+  lanes.map(({ name, token, spans }) => [name, token, spans.at(-1)?.is, spans.at(-1)?.from])
 
 const WAITS_FOR_WRITE =
   'worker-c owns it, but has to wait: a write of worker-b, the previous owner, went to the API and has had no response for 6 min 20 s.'
@@ -41,10 +41,10 @@ const staleWrite = (at: string, token: string, mark: string) =>
 describe('a write that gets no response', () => {
   it('is named, with its owner and with who waits for it', () => {
     assert.equal(verdict(BLOCKED), WAITS_FOR_WRITE)
-    assert.deepEqual(notes(diagnose(BLOCKED)), [
-      'worker-a 41: late write refused',
-      'worker-b 42: no response for 6 min 20 s',
-      'worker-c 43: owner, has waited for 4 min 34 s',
+    assert.deepEqual(ends(diagnose(BLOCKED)), [
+      ['worker-a', '41', 'over', clock('02:58:30')],
+      ['worker-b', '42', 'open', clock('03:06:20')],
+      ['worker-c', '43', 'waits', clock('03:08:06')],
     ])
   })
 
@@ -213,7 +213,7 @@ describe('a manual override', () => {
     ]
     const view = { ...overrides, history }
     assert.match(verdict(view), /^Nobody has taken the scope over/)
-    assert.deepEqual(notes(diagnose(view)), ['worker-x 7: owner until 03:10'])
+    assert.deepEqual(ends(diagnose(view)), [['worker-x', '7', 'over', clock('03:10')]])
   })
 })
 

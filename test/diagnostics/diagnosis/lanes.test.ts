@@ -8,10 +8,9 @@ import { LATE, NOW, QUIET, SETTINGS, entry, iso } from './fixtures.ts'
 const time = (at: number) => new Date(at).toTimeString().slice(0, 8)
 
 function lanes(view: ScopeView) {
-  return diagnosisOf(view, SETTINGS, NOW).lanes.map(({ isOwner, spans, note }) => ({
+  return diagnosisOf(view, SETTINGS, NOW).lanes.map(({ isOwner, spans }) => ({
     isOwner,
     spans: spans.map(({ is, from }) => `${is} from ${time(from)}`),
-    note: note?.text,
   }))
 }
 
@@ -52,7 +51,6 @@ for (const [name, view] of Object.entries(ENDS)) {
     assert.deepEqual(lanes(view)[0], {
       isOwner: false,
       spans: ['owns from 03:11:30', 'over from 03:11:50'],
-      note: 'owner until 03:11',
     })
   })
 }
@@ -60,7 +58,7 @@ for (const [name, view] of Object.entries(ENDS)) {
 test('the holder of the lease is the owner, even if the history has an end of that lease', () => {
   const expired = entry('03:12:20', { event: 'lease_expired', token: '42', holder: 'worker-m' })
   assert.deepEqual(lanes({ ...LATE, history: [expired] }), [
-    { isOwner: true, spans: ['owns from 02:52:00'], note: 'owner since 02:52' },
+    { isOwner: true, spans: ['owns from 02:52:00'] },
   ])
 })
 

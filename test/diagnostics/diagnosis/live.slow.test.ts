@@ -113,7 +113,7 @@ test('stale writes from four addresses are all listed', async (t) => {
   const { view, groups } = await look(proxy)
   const stale = historyLinesOf(view.history).filter(({ event }) => event === 'stale_write ×2')
   assert.deepEqual(stale.map(({ who }) => who).toSorted(), addresses)
-  assert.match(groups[0]?.scopes[0]?.text ?? '', /and three others, stale token, 8 times/)
+  assert.match(groups[0]?.scopes[0]?.text ?? '', /^8 writes of .* and three others, stale token/)
 })
 
 test('a silent holder needs attention while others are refused its lease, although nobody waits', async (t) => {

@@ -19,10 +19,10 @@ const verdictOf = (view: ScopeView) =>
     .verdict.map((part) => (typeof part === 'string' ? part : part.text))
     .join('')
 
-test('a settle of a minute counts down, and a much longer one is a warning', () => {
+test('a settle of a minute continues automatically, and a much longer one is a warning', () => {
   const [group] = summaryOf({ ...CALM, busy: [AFTER_504] }).groups
   assert.equal(group?.title, 'Continues automatically')
-  assert.equal(group.scopes[0]?.text, 'worker-q, in 45 s')
+  assert.equal(group.scopes[0]?.text, 'worker-q has waited for 15 s')
   const long = { ...AFTER_504, settling: [{ token: '12', until: iso('03:30:00') }] }
   const { severity, title } = summaryOf(concluded({ ...CALM, busy: [long] }))
   assert.deepEqual([severity, title], ['warning', 'New owners are blocked in one scope.'])

@@ -23,7 +23,7 @@ const lines = (overview: Overview) => {
   const { title, text, problems, groups } = summaryOf(concluded(overview))
   const scopes = groups.flatMap(({ title, scopes }) => [
     title,
-    ...scopes.map(({ name, text }) => `  ${name}: ${text}`),
+    ...scopes.map(({ scope, text }) => `  ${scope}: ${text}`),
   ])
   return [title, text, ...problems.map((problem) => problem.title), ...scopes]
 }
@@ -37,15 +37,13 @@ describe('the first thing to read', () => {
     assert.deepEqual(lines(INCIDENT), [
       'New owners are blocked in two scopes.',
       `In /jobs/204 and /jobs/17, ${ALLOWED}`,
-      'Long waits',
+      'Blocked',
       '  /jobs/17: worker-c has waited for 4 min 34 s',
-      'Silent holders',
       '  /jobs/204: worker-x has been silent for 2 h',
       'Continues automatically',
-      '  /jobs/202: worker-q, in 2 s',
+      '  /jobs/202: worker-q has waited for 2 s',
       'Writes refused',
-      '  /jobs/88: worker-k, stale token, 4 times since 03:01',
-      '  /jobs/17: worker-a, stale token, at 03:02',
+      '  /jobs/88: 4 writes of worker-k, stale token, 5 min 30 s ago',
     ])
   })
 
@@ -94,11 +92,11 @@ describe('the first thing to read', () => {
       'All is well.',
       HEALTHY,
       'Writes refused',
-      '  /jobs/88: worker-k, stale token, 4 times since 03:01',
+      '  /jobs/88: 4 writes of worker-k, stale token, 5 min 30 s ago',
       'New owners',
-      '  /jobs/1031: worker-d, since 03:10',
-      '  /jobs/17: worker-c, since 03:08',
-      '  /jobs/5: worker-m, since 02:59',
+      '  /jobs/1031: worker-d, 2 min 20 s ago',
+      '  /jobs/17: worker-c, 4 min 34 s ago',
+      '  /jobs/5: worker-m, 13 min ago',
     ])
   })
 
@@ -126,7 +124,7 @@ describe('the first thing to read', () => {
       'Continues automatically',
       '  /jobs/17: worker-c has waited for 4 s',
       'Queued for a lease',
-      '  /jobs/88: worker-n, when worker-m is done',
+      '  /jobs/88: worker-n has waited for 12 min',
     ])
   })
 
@@ -142,23 +140,34 @@ describe('the first thing to read', () => {
       'Writes in one scope have no response yet.',
       'The API has been silent for over 30 s in /jobs/17.',
       'No response yet',
-      '  /jobs/17: worker-b, for 6 min 20 s',
+      '  /jobs/17: mark 42, raised 4 min 34 s ago by worker-b',
     ])
   })
 
-  it('lists a scope under each kind of write that it had', () => {
+  it('lists a scope once, and a write that was let through before a refused one', () => {
     const write = { scope: '/jobs/88', remote: '10.1.4.9' }
     const recent = [
       entry('03:01:10', { ...write, event: 'stale_write', result: 'observed' }),
       entry('03:01:09', { ...write, event: 'write_refused', result: 'missing' }),
-      entry('03:01:08', { ...write, event: 'write_refused', result: 'malformed' }),
-      entry('03:01:07', { ...write, event: 'unissued_write', result: 'observed' }),
+      entry('03:01:08', {
+        ...write,
+        scope: '/jobs/7',
+        event: 'write_refused',
+        result: 'malformed',
+      }),
+      entry('03:01:07', {
+        ...write,
+        scope: '/jobs/9',
+        event: 'unissued_write',
+        result: 'observed',
+      }),
     ]
     assert.deepEqual(lines({ ...CALM, recent }).slice(2), [
-      'Writes refused',
-      '  /jobs/88: 10.1.4.9, no token, at 03:01; 10.1.4.9, malformed token, at 03:01',
       'Writes let through',
-      '  /jobs/88: 10.1.4.9, stale token, at 03:01; 10.1.4.9, token not issued, at 03:01',
+      '  /jobs/88: 1 write of 10.1.4.9, stale token, 11 min ago',
+      '  /jobs/9: 1 write of 10.1.4.9, token not issued, 11 min ago',
+      'Writes refused',
+      '  /jobs/7: 1 write of 10.1.4.9, malformed token, 11 min ago',
     ])
   })
 
@@ -183,7 +192,7 @@ describe('the first thing to read', () => {
       'Nobody can write to one scope.',
       'In /jobs/5, an operator has locked out the last owner, and there is no new one yet.',
       'Locked out manually',
-      '  /jobs/5: 10.1.4.9 still uses an old token',
+      '  /jobs/5: mark 50, raised 11 min ago by alice',
     ])
     const next = entry('03:12:30', { event: 'write', token: '50', remote: '10.1.4.7' })
     const taken = { ...closed, history: [next, late] }

@@ -183,7 +183,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     }
     assert.match(
       (await page.locator('.plot').textContent()) ?? '',
-      /worker-a 1 since 01:00 on 11 Jan/,
+      /worker-a 1 took over 11 Jan 01:00:00/,
     )
   })
 
