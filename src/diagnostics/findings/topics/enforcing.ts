@@ -241,7 +241,7 @@ function enforce(
   if (!byFlag)
     return { what: `${first} Then set mode: enforce on the routes that observe, and reload.`, why }
   return {
-    what: `${first} Then restart the proxy without --observe, in the same directory and environment.`,
+    what: `${first} Then restart the proxy without --observe, in the same directory and environment, or remove the annotation or chart value that sets it.`,
     why,
     command: launch && serveCommand({ ...launch, observe: false }, launch.given),
   }
