@@ -47,7 +47,10 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
     const isRead = req.method === 'GET' || req.method === 'HEAD'
     const path = withoutOrigin(req.url ?? '').replace(/\?.*/s, '')
     const probe = isRead ? probes.get(path) : undefined
-    if (probe !== undefined) return send(res, await probe())
+    if (probe !== undefined) {
+      send(res, await probe())
+      return
+    }
     const handle = await (routes ??= createRoutes(context, listeners, page))
     handle(req, res)
   }

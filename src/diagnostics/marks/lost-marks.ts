@@ -124,7 +124,10 @@ export class LostMarksCheck {
   async #report(low: readonly LowMark[], at: number): Promise<void> {
     const { issueFloor } = await this.#dependencies.store.maintenance.status()
     const lost = low.filter((one) => !this.#isShared || !mayBeReset(one, issueFloor !== undefined))
-    if (lost.length === 0) return this.#warn(this.#resets.add(low, at), POSSIBLY_LOST)
+    if (lost.length === 0) {
+      this.#warn(this.#resets.add(low, at), POSSIBLY_LOST)
+      return
+    }
     this.#lost = undefined
     this.#publish(lost, at)
     this.#warn(lost, LOST)
