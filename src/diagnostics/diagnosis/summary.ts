@@ -37,17 +37,21 @@ export function groupScopes(overview: Overview): Group[] {
       .map((one) => ({ scope: one.view.scope, text: describeState(one) }))
   const recent = (isListed: (entry: RecentEntry) => boolean) =>
     describeRecent(overview.recent.filter(isListed), now)
+  const [stuck, blocked] = [busy('stuck'), busy('waiting')]
+  // These would distract from the waits.
+  const owners =
+    stuck.length + blocked.length > 0 ? [] : recent(({ event }) => TAKES_OVER.includes(event))
   const groups: Group[] = [
-    { title: 'Stuck', tone: 'wait', scopes: busy('stuck') },
+    { title: 'Stuck', tone: 'wait', scopes: stuck },
     { title: 'Mark too high', tone: 'refused', scopes: busy('high mark') },
     { title: 'Locked out manually', tone: 'refused', scopes: busy('locked out') },
-    { title: 'Blocked', tone: 'wait', scopes: busy('waiting') },
+    { title: 'Blocked', tone: 'wait', scopes: blocked },
     { title: 'Continues automatically', tone: 'wait', scopes: busy('soon') },
     { title: 'No response yet', tone: 'wait', scopes: busy('slow') },
     { title: 'Queued for a lease', scopes: busy('queued') },
     { title: 'Writes let through', tone: 'refused', scopes: recent(wasLetThrough) },
     { title: 'Writes refused', tone: 'refused', scopes: recent(wasRefused) },
-    { title: 'New owners', scopes: recent(({ event }) => TAKES_OVER.includes(event)) },
+    { title: 'New owners', scopes: owners },
   ]
   const listed = new Set<string>()
   return groups.flatMap((group) => {

@@ -34,7 +34,8 @@ export function Badge({ is, x, y }: { is: keyof typeof SYMBOLS; x: number; y: nu
 
 function pictureOf(kind: Kind): ComponentChild {
   if (kind === 'refused' || kind === 'unknown') return <Badge is={kind} x={14} y={7} />
-  if (kind === 'hope') return <circle class="hope" cx="18" cy="7" r="5" />
+  if (kind === 'hope')
+    return [<path class="hope" d="M1 7h12" />, <circle class="hope" cx="18" cy="7" r="5" />]
   if (kind === 'write') return [pictureOf('owns'), <path class="write" d="M8 3v8M16 3v8" />]
   return <rect class={kind} x="1" y="1" width="22" height="12" rx="2" />
 }
