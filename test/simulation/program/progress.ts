@@ -12,6 +12,9 @@ import { FAULT, type Rule } from './trace.ts'
 /** For the requests that workers have begun, an election, and the commits. */
 const SLACK_MS = 5_000
 
+/** The default of `takeoverTimeout` covers the longest wait, but is at least this. */
+const LEAST_DEFAULT_TAKEOVER_MS = 30_000
+
 /** How long a takeover may take if nothing blocks it. A lost notification costs up to a second. */
 export const PROMPT_MS = 2_500
 
@@ -28,13 +31,22 @@ export function documentedWaitMs(simulation: Simulation): number {
   return simulation.onSlowestClock(Math.max(...waitsMs))
 }
 
+/** After a reload has renamed scopes, older writes have `takeoverTimeout` before they are aborted. */
+function renameWaitMs(simulation: Simulation): number {
+  if (!simulation.has('rename') && !simulation.has('addRoute')) return 0
+  const timeoutsMs = simulation.cluster.versions.map(
+    ({ limits }) => limits.takeoverTimeoutMs ?? LEAST_DEFAULT_TAKEOVER_MS,
+  )
+  const timeoutMs = simulation.onSlowestClock(Math.max(...timeoutsMs))
+  return Math.max(timeoutMs, documentedWaitMs(simulation) + SLACK_MS)
+}
+
 /** A new owner of each scope tries again and again, from the moment at which the faults have ended. */
 export async function checkRecovery(simulation: Simulation): Promise<void> {
   const { machine, random, trace, cluster } = simulation
   const longestTtlMs = simulation.onSlowestClock(simulation.longestTtlMs)
-  // After a reload has renamed scopes, older writes have `takeoverTimeout` before they are aborted.
-  const waits = simulation.has('rename') || simulation.has('addRoute') ? 2 : 1
-  const allowedMs = waits * (documentedWaitMs(simulation) + SLACK_MS) + longestTtlMs
+  const allowedMs =
+    renameWaitMs(simulation) + documentedWaitMs(simulation) + SLACK_MS + longestTtlMs
   const deadline = machine.now + allowedMs
   const recoveries = SCOPES.map(async (scope) => {
     const attempts: string[] = []
