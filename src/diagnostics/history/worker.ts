@@ -60,8 +60,8 @@ export function run(port: MessagePort, limits: Limits): void {
     } catch (error) {
       file.recover(error)
     }
-    // Lets requests run between batches.
-    timer = setTimeout(tidy, isMore ? 0 : TIDY_EVERY_MS)
+    // Lets requests run between batches. Only the port keeps the thread alive.
+    timer = setTimeout(tidy, isMore ? 0 : TIDY_EVERY_MS).unref()
   }
   tidy()
   const find = ({ query, unwritten }: Requests['find']) => {
