@@ -15,7 +15,9 @@ export const monotonicClock: Clock = {
   now: () => performance.now(),
   after(ms, then) {
     // setTimeout counts from the event loop's cached time, and may fire up to a millisecond early.
-    const timer = setTimeout(then, Math.min(Math.ceil(ms) + 1, MAX_TIMEOUT_MS))
+    const delayMs = Math.min(Math.ceil(ms) + 1, MAX_TIMEOUT_MS)
+    // Node 24 warns of a negative delay.
+    const timer = setTimeout(then, Math.max(0, delayMs))
     return () => clearTimeout(timer)
   },
   afterReading: (then) => void setImmediate(then),

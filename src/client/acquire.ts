@@ -99,7 +99,7 @@ async function queue(
         if (!replays || performance.now() >= replayUntil) throw error
       }
       // A balancer's timeout ends a long request. A pause after that would only delay the takeover.
-      if (!isHeld) await pause(Math.max(0, backoffMs(tries, Math.random()) - spentMs()), signal)
+      if (!isHeld) await pause(backoffMs(tries, Math.random()) - spentMs(), signal)
       restMs = Math.max(0, restMs - spentMs())
     }
   }

@@ -5,7 +5,7 @@ export type Timer = ReturnType<typeof setTimeout>
 
 /** A timer that does not keep a Node process alive. */
 export function background(ms: number, then: () => void): Timer {
-  const timer = setTimeout(then, ms)
+  const timer = setTimeout(then, Math.max(0, ms))
   // In browsers a timer is a number.
   ;(timer as { unref?: () => void }).unref?.()
   return timer
@@ -38,7 +38,7 @@ export function pause(ms: number, signal: AbortSignal | undefined): Promise<void
       signal?.removeEventListener('abort', end)
       resolve()
     }
-    const timer = setTimeout(end, ms)
+    const timer = setTimeout(end, Math.max(0, ms))
     signal?.addEventListener('abort', end)
   })
 }

@@ -23,7 +23,7 @@ export class Deadlines<Watched extends Waiting> extends DenseSet<Watched> {
     this.#nextCheckAt = end
     clearTimeout(this.#timer)
     // A timer may fire up to a millisecond early. The connections keep the process alive.
-    this.#timer = setTimeout(this.#check, end - performance.now() + 1).unref()
+    this.#timer = setTimeout(this.#check, Math.max(0, end - performance.now() + 1)).unref()
   }
 
   readonly #check = (): void => {
