@@ -89,7 +89,7 @@ async function apply(
   // A repeated command changes nothing, and is not recorded.
   if (raised.mark === raised.from && lease === undefined) return raised
   const { mark, from, holder } = raised
-  const event = to === undefined ? 'released_by_hand' : 'raised_by_hand'
+  const event = to === undefined ? ('released_by_hand' as const) : ('raised_by_hand' as const)
   history.note({ event, scope, token: granted.token, mark: granted.from, holder, by })
   const line = { event, scope, from: from ?? undefined, to: mark, holder, by }
   log.warn(line, 'an operator has raised the mark of a scope; lower tokens are stale from now on')
