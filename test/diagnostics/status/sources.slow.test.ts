@@ -155,6 +155,8 @@ describe('a failed look', { concurrency: true }, () => {
   test('at a store that is slow with a start or a commit is a warning at first', async (t) => {
     const api = await startUpstream(t)
     let held = gate()
+    // After a failed assertion, the proxy could not stop otherwise.
+    t.after(() => held.open())
     const store = { type: 'postgres', schema: 'fencing', sessionTtlMs: 60_000 } as const
     const memory = replicasOf(t, api.url).store
     const commit: typeof memory.commit = (one) => held.promise.then(() => memory.commit(one))
