@@ -55,7 +55,7 @@ test('a reload lets a write in flight end', async (t) => {
   assert.equal(await status, 200)
 })
 
-describe('a reload that renames scopes', { concurrency: true }, () => {
+describe('a reload that renames scopes', () => {
   test('holds their writes, and keeps the new names from the store, until the old writes have ended', async (t) => {
     const { api, hold, start } = await startRestarts(t)
     const stored: SessionInfo['names'][] = []
@@ -122,7 +122,7 @@ describe('a reload that renames scopes', { concurrency: true }, () => {
   })
 })
 
-describe('a reload that changes the settle time', { concurrency: true }, () => {
+describe('a reload that changes the settle time', () => {
   const LONGER: Record<string, Changes> = {
     'fence.settle': { fence: { settleMs: HOUR_MS } },
     "one route's settle": { routes: [USERS, { ...ROUTE, settle: HOUR_MS }] },
@@ -175,7 +175,7 @@ describe('a reload that changes the settle time', { concurrency: true }, () => {
   }
 })
 
-describe('a reload', { concurrency: true }, () => {
+describe('a reload', () => {
   test('keeps the marks, the leases and the writes that settle', async (t) => {
     const { start } = await startRestarts(t)
     const proxy = await start({ leases: {} })

@@ -38,7 +38,7 @@ for (const [name, mode] of Object.entries({
   'without leases': {},
   'with leases': { leases: {} },
 })) {
-  describe(`a stop ${name}`, { concurrency: true }, () => {
+  describe(`a stop ${name}`, () => {
     for (const [status, waits] of [
       [200, []],
       [202, ['settle_resumed: 60 min']],
@@ -69,7 +69,7 @@ for (const [name, mode] of Object.entries({
   })
 }
 
-describe('a stop', { concurrency: true }, () => {
+describe('a stop', () => {
   test('is clean while an earlier write settles, and newer owners wait for the rest', async (t) => {
     const { start, startNext } = await startRestarts(t)
     const proxy = await start()
@@ -182,7 +182,7 @@ describe('a stop', { concurrency: true }, () => {
   })
 })
 
-describe('a halt', { concurrency: true }, () => {
+describe('a halt', () => {
   test('aborts the write in flight, closes the port and refuses a reload', async (t) => {
     const { hold, start } = await startRestarts(t)
     const proxy = await start()
@@ -204,7 +204,7 @@ describe('a halt', { concurrency: true }, () => {
   })
 })
 
-describe('a replica that stops', { concurrency: true }, () => {
+describe('a replica that stops', () => {
   const PATIENT = { upstream: { responseTimeoutMs: HOUR_MS }, fence: { settleMs: HOUR_MS } }
   const IMPATIENT = { fence: { takeoverTimeoutMs: 300 } }
 
