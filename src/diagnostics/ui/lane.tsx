@@ -19,12 +19,14 @@ export interface Scale extends View {
 interface RowProps {
   readonly lane: Lane
   readonly scale: Scale
+  /** For texts. That of `scale` lags behind while it is animated. */
+  readonly now: number
   readonly isFirst: boolean
 }
 
-export function LaneRow({ lane, scale, isFirst }: RowProps) {
+export function LaneRow({ lane, scale, now, isFirst }: RowProps) {
   const { name, token = 'asks for the lease', isOwner, tookOver } = lane
-  const { from, now, x } = scale
+  const { from, x } = scale
   return (
     <li class={isOwner ? 'owner' : undefined}>
       <div class="says">

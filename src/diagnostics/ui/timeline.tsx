@@ -59,7 +59,7 @@ function Plot({ lanes, now, width }: TimelineProps & { readonly width: number })
         </svg>
         <ol>
           {layout.lanes.map((lane, i) => (
-            <LaneRow key={i} lane={lane} scale={scale} isFirst={i === 0} />
+            <LaneRow key={i} lane={lane} scale={scale} now={now} isFirst={i === 0} />
           ))}
         </ol>
         <Axis ticks={ticks} scale={scale} />
