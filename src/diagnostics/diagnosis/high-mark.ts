@@ -58,7 +58,8 @@ export function highMarkOf(view: ScopeView, now: number): HighMark | undefined {
  */
 function relevantMs({ token, mark, isObserved }: RefusedToken, current: Token): number {
   if (mark === current) return NIGHTLY_MS
-  if (mark > current || splitToken(mark).generation !== splitToken(current).generation) return 0
+  // A takeover in a later generation shows that new owners get through.
+  if (mark > current || splitToken(token).generation !== splitToken(current).generation) return 0
   return isObserved && isOutlier(mark, token) ? NIGHTLY_MS : EARLIER_MARK_MS
 }
 

@@ -9,7 +9,7 @@ import type { ScopeView } from '../views.ts'
 import { HOUR, MINUTE, countOf, plainText, readable } from '../words.ts'
 import { causeOf, isOverlapped, wasLetThrough, wouldBeRefused } from './entries.ts'
 import { isOutlier } from './high-mark.ts'
-import { sendersOf } from './owners.ts'
+import { sendersOf, wasResumed } from './owners.ts'
 import { isUnowned, type Situation } from './situation.ts'
 import { gaps } from './verdict.ts'
 
@@ -106,14 +106,14 @@ function onStaleWrites(
   stale: readonly HistoryEntry[],
   remedy: Remedy,
 ): Advice[] {
-  const { view, settings, highMark, now } = situation
+  const { view, settings, highMark, lacksGeneration, now } = situation
   // With leases, the next request for one gets a token above the mark.
   const isExternal = settings.leases !== true && view.raisedBy?.holder === undefined
   const isFarBelow = ({ token = '' }: HistoryEntry) =>
     isOutlier(parseToken(view.mark), parseToken(token))
-  if (highMark !== undefined || (isExternal && stale.some(isFarBelow)))
+  if (highMark !== undefined || (isExternal && !wasResumed(view) && stale.some(isFarBelow)))
     return remedy('mark_too_high', stale)
-  if (isExternal && stale.length > 0 && isUnowned(situation, view.mark))
+  if (isExternal && (lacksGeneration || stale.length > 0) && isUnowned(situation, view.mark))
     return remedy('locked_out', stale)
   const refused = stale.filter((entry) => !wasLetThrough(entry))
   const persistent = groupBy(refused, ({ token }) => token).find(

@@ -3,7 +3,15 @@ import type { LeaseView, Overview, ScopeView, Settings, WriteView } from '../vie
 import type { HistoryEntry } from '../history/history.ts'
 import { MINUTE, readable } from '../words.ts'
 import { highMarkOf, sinceReset, type HighMark } from './high-mark.ts'
-import { grantingTo, isOlder, ownersOf, senderOf, wasSetManually, type Owner } from './owners.ts'
+import {
+  grantingTo,
+  isOlder,
+  ownersOf,
+  senderOf,
+  wasResumed,
+  wasSetManually,
+  type Owner,
+} from './owners.ts'
 
 /** Facts derived from the view of a scope. All times are ms since 1970. */
 export interface Situation {
@@ -20,6 +28,8 @@ export interface Situation {
   readonly blocker: Blocker | undefined
   /** Set if the mark seems to be wrong. */
   readonly highMark: HighMark | undefined
+  /** `store resume` has set the mark, and new owners still come with tokens of an earlier generation. */
+  readonly lacksGeneration: boolean
 }
 
 export interface ScopeSettings extends Settings {
@@ -83,7 +93,11 @@ export function situationOf(whole: ScopeView, settings: ScopeSettings, now: numb
   )
   const isOwnerWaiting = waiting.some(({ owns }) => owns)
   const blocker = blockerOf(view, settings, owner, isOwnerWaiting, now)
-  return { view, settings, now, owners, owner, waiting, blocker, highMark: highMarkOf(view, now) }
+  const rising = highMarkOf(view, now)
+  // Such a mark is meant to be above all earlier tokens, and no reset lowers it.
+  const lacksGeneration = rising !== undefined && wasResumed(view)
+  const highMark = lacksGeneration ? undefined : rising
+  return { view, settings, now, owners, owner, waiting, blocker, highMark, lacksGeneration }
 }
 
 /** The display name of a token's owner. Adds the token if an earlier owner has the same name as the newest. */

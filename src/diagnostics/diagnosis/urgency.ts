@@ -32,7 +32,7 @@ const ROUTINE_SETTLE = 2 * MINUTE
 const TOLERANCE = 30_000
 
 export function urgencyOf(situation: Situation): Urgency {
-  const { view, settings, highMark, now } = situation
+  const { view, settings, highMark, lacksGeneration, now } = situation
   const wait = waitOf(situation)
   if (highMark !== undefined && wait !== 'stuck') return 'high mark'
   if (wait !== undefined) return wait
@@ -40,8 +40,9 @@ export function urgencyOf(situation: Situation): Urgency {
   const isStillWriting = view.history.some(
     ({ event, until }) => event === 'stale_write' && now - Date.parse(until) < MINUTE,
   )
+  const isLockedOut = lacksGeneration || (isStillWriting && isUnowned(situation, view.mark))
   // With leases, the next request for one gets a token above the mark.
-  if (isStillWriting && !settings.leases && isUnowned(situation, view.mark)) return 'locked out'
+  if (isLockedOut && !settings.leases) return 'locked out'
   return unansweredMs(view.writes, now) > SOON ? 'slow' : 'none'
 }
 

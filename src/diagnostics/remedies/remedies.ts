@@ -310,7 +310,7 @@ function resume(unlessHarmless: string, { launch, leases }: Facts): Advice[] {
   return inSequence([
     { what: unlessHarmless },
     {
-      what: `Otherwise choose a GENERATION above that of every token so far, which is 0 for plain numbers. Raise token.max if it is set.${workers}`,
+      what: `Otherwise choose a GENERATION above that of every token so far: 1 if all were plain numbers. Raise token.max if it is set.${workers}`,
       why: 'Restoring a backup is not enough, because it lacks the newest marks.',
     },
     {

@@ -94,6 +94,32 @@ test('a resume ends a rename, whether or not the new names are known', async (t)
   await expectConditions(it)
 })
 
+for (const generation of ['1', '7032']) {
+  test(`workers that lack generation ${generation} of a resume are locked out, and its mark is not called wrong`, async (t) => {
+    const fence = { settle: '1ms' }
+    const it = await stage(t, { fence })
+    const aboutMarks = async () =>
+      (await it.overview()).findings
+        .map(({ kind }) => kind)
+        .filter((kind) => kind === 'locked_out' || kind === 'mark_too_high')
+    await it.send('PUT /jobs/17/state', 42)
+    const file = path.join(await temporaryFolder(t), 'config.json')
+    await writeFile(file, JSON.stringify({ fence, data: it.data }))
+    const args = [CLI, 'store', 'resume', '--generation', generation, '--config', file]
+    await it.restart({ fence }, {}, () => promisify(execFile)(process.execPath, args))
+    for (const waitMs of [2 * HOUR, 0]) {
+      for (let token = 43; token < 50; token++) await it.send('PUT /jobs/17/state', token)
+      it.pass(waitMs)
+      assert.deepEqual(await aboutMarks(), ['locked_out'])
+      const { text } = await it.run('show /jobs/17')
+      assert.match(text, /raise their generation/)
+      assert.doesNotMatch(text, /reset|too high/)
+    }
+    await it.send('PUT /jobs/17/state', `${generation}.50`)
+    assert.deepEqual(await aboutMarks(), [])
+  })
+}
+
 test('the printed recovery locks old owners out of every scope, known or not', async (t) => {
   const [api, folder] = await Promise.all([startUpstream(t), temporaryFolder(t)])
   const start = (max: string) => {
