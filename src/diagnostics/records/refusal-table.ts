@@ -94,10 +94,13 @@ export function hasUnlisted({ rest, count }: RefusalGroup): boolean {
   return rest !== undefined && count > 1
 }
 
-/** The segments that the paths of all its writes have, as far as that is known. */
-export function sharedSegments(group: RefusalGroup): string[] {
-  return (group.sharedPath ?? (hasUnlisted(group) ? '' : group.example.path)).split('/')
+/** See `sharedPath`. */
+export function sharedPathOf(group: RefusalGroup): string {
+  return group.sharedPath ?? (hasUnlisted(group) ? '/**' : group.example.path)
 }
+
+/** Ends a `sharedPath` whose paths differ in their number of segments. */
+export const ANY_DEPTH = /\/\*\*$/
 
 export function routeKey({ route, isPass }: RouteKey): string {
   return `${isPass} ${route}`
@@ -164,13 +167,23 @@ function addToOthers(
   keep: Keep,
 ): RefusalGroup {
   if (known === undefined) return { ...keep(group), rest }
-  const segments = sharedSegments(group)
-  known.sharedPath = sharedSegments(known)
-    .map((segment, i) => (segment === segments[i] ? segment : '*'))
-    .join('/')
+  known.sharedPath = mergePaths(sharedPathOf(group), sharedPathOf(known))
   if (group.until > known.until) replaceExample(known, keep(group))
   addCounts(known, group)
   return known
+}
+
+/** An id of `path` stands for all ids of its shape. */
+function mergePaths(path: string, other: string): string {
+  const segments = path.replace(ANY_DEPTH, '').split('/')
+  const others = other.replace(ANY_DEPTH, '').split('/')
+  const shared = segments.slice(0, others.length).map((segment, i) => {
+    const isAlike = segment === others[i] || shapeOf(segment) === shapeOf(others[i] ?? '')
+    return isAlike ? segment : '*'
+  })
+  const hasAnyDepth =
+    segments.length !== others.length || ANY_DEPTH.test(path) || ANY_DEPTH.test(other)
+  return (hasAnyDepth ? [...shared, '**'] : shared).join('/')
 }
 
 function replaceExample(group: RefusalGroup, { example, placement }: RefusalGroup): void {

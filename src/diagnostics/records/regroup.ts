@@ -2,7 +2,7 @@
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { backdateUnrouted, forgetGroup } from './adapt.ts'
 import { reclassify, type RecordSettings } from './reclassify.ts'
-import { hasUnlisted, sharedSegments, type RefusalTable } from './refusal-table.ts'
+import { ANY_DEPTH, hasUnlisted, sharedPathOf, type RefusalTable } from './refusal-table.ts'
 import { dropGroup } from './retention.ts'
 import { countResult } from './route-record.ts'
 import type { RouteRecords } from './routes.ts'
@@ -62,14 +62,16 @@ function place(
 
 /**
  * Unlisted writes may still fail, although their example has changed. But the later successes of those without a route
- * count for another route, and so cannot end their finding. It ends if all of them fit their example's new route.
+ * count for another route, and so cannot end their finding. It ends if their pattern has a route for any method.
  */
 function mayStillFail(group: RefusalGroup, settings: RecordSettings): boolean {
   if (!hasUnlisted(group)) return false
-  const route = settings.match(group.example)?.route
-  if (group.route !== NO_ROUTE || route === undefined) return true
-  const shared = sharedSegments(group)
-  return route.split('/').some((segment, i) => !/[{*]/.test(segment) && segment !== shared[i])
+  if (group.route !== NO_ROUTE) return true
+  const shared = sharedPathOf(group)
+  const paths = [shared.replace(ANY_DEPTH, '') || '/', shared.replace(ANY_DEPTH, '/*/*')]
+  return ['POST', 'PUT', 'PATCH', 'DELETE'].some((method) =>
+    paths.some((path) => settings.match({ ...group.example, method, path })?.route === NO_ROUTE),
+  )
 }
 
 function addCount(routes: RouteRecords, group: RefusalGroup, count: number): RouteRecord {

@@ -75,7 +75,7 @@ export function createSchema() {
     handling,
     /** The group stands for all further paths of its sender, or for all further senders. */
     rest: maybe(z.enum(['paths', 'senders'])),
-    /** With `rest`: what its paths have in common, with `*` for each segment that differs. Absent up to 0.4.0. */
+    /** With `rest`: a pattern of its paths. `*` is any segment, and a final `/**` any further ones. Absent up to 0.4.0. */
     sharedPath: text.optional(),
     /** A write from the minute of the last. In a group with `rest`, the last. */
     example,

@@ -144,6 +144,27 @@ test('a new route ends the failures of unlisted writes, whatever else has had no
   }
 })
 
+test('a new route ends the failures of unlisted writes only if it covers them all', () => {
+  for (const [first, then, route, isCovered] of [
+    ['PUT /v2/x', 'PUT /v2/x/log', { path: '/v2/{job}' }, false],
+    ['PUT /v2/x', 'PUT /v2/x/log', { path: '/v2/{job}/**' }, true],
+    ['PUT /v2/x/log', 'PUT /v2/x', { path: '/v2/{job}/log' }, false],
+    ['PUT /v2/x', 'DELETE /v2/x', { path: '/v2/{job}', methods: ['PUT'] }, false],
+    ['PUT /v2/x', 'DELETE /v2/x', { path: '/v2/{job}' }, true],
+    ['PUT /v2/x.json', 'PUT /v2/x.xml', { path: '/v2/{job}.json' }, false],
+    ['PUT /v2/1/x', 'PUT /v2/2/x', { path: '/v2/{job:int}/**' }, true],
+    ['PUT /caf%C3%A9/x', 'PUT /caf%C3%A9/x', { path: '/café/{job}' }, true],
+  ] as const) {
+    const it = new Recorded()
+    for (const line of [first, then, first]) {
+      for (let i = 0; i < 2 * MAX_PATHS_PER_SENDER; i++)
+        it.record(line.replace('/x', `/name${i}`), 'unmatched', 'refused')
+    }
+    it.reload({ routes: [{ path: JOBS }, route] })
+    assert.equal(unroutedOf(it) === undefined, isCovered, `${then} with ${route.path}`)
+  }
+})
+
 test('a reload or a restart forgets only the recent writes that the change may have corrected', () => {
   for (const [file, expected] of [
     [{}, '500 forbidden missing'],

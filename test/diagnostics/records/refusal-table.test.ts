@@ -90,7 +90,7 @@ test('a group spans the times of its writes, and has an example from the minute 
       const shared = rest && { sharedPath: path }
       return group({ path }, { rest, count: 2, since: at - 1, until: at, ...shared })
     })
-    const shared = rest && { sharedPath: '/jobs/*' }
+    const shared = rest && { sharedPath: '/jobs/4' }
     assert.deepEqual(tableOf(...writes).all(), [
       group({ path: expected }, { rest, count: 8, since: 4, until: 61_000, ...shared }),
     ])
@@ -99,7 +99,7 @@ test('a group spans the times of its writes, and has an example from the minute 
 
 test('the unlisted paths of 0.4.0 are not taken for that of their example', () => {
   const writes = [2, 1].map((count) => group({ path: '/jobs/1' }, { rest: 'paths', count }))
-  assert.equal(tableOf(...writes).all()[0]?.sharedPath, '')
+  assert.equal(tableOf(...writes).all()[0]?.sharedPath, '/**')
 })
 
 test('each sender and each of its first programs gets a group, however many paths the others have', () => {
