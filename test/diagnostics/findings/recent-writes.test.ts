@@ -169,6 +169,14 @@ test('failures of the API on several routes do not hide the refusals on one of t
   assert.deepEqual(ofWrites(`${both}, missing`), ['action writes_failing 7/7 500'])
 })
 
+test('a failing route stays in the finding, although the refusals on another one were merged', () => {
+  const story =
+    '200, 5 x missing /files/a, 1s, 20 x 500, 1s, 60 x missing /files/a, 3 x 500 /files/a'
+  assert.deepEqual(factsOf(after(story, SETTINGS).conclude(), 'writes_failing', 'routes'), [
+    [[JOBS, '/files/{f}']],
+  ])
+})
+
 test('of several causes that need action, the finding names the latest', () => {
   assertEach(ofWrites, {
     '30 x 409, 10 x missing': 'action writes_refused 40/40 missing',

@@ -233,9 +233,7 @@ function isOfApi(result: string): boolean {
 
 export function toFinding(trouble: Trouble, evidence: Recorded): ApiFailing | WritesRefused {
   const { reason, needsAction } = trouble
-  // The counts must fit the stated period, and show the reason.
-  const complete = completePart(trouble.recent)
-  const recent = complete.some(({ result }) => result === reason) ? complete : trouble.recent
+  const recent = statedWrites(trouble)
   const failed = recent.filter((one) => !hasWorked(one))
   const { count, since, until } = streakOf(failed)
   const replicas = unique(recent.map(({ replica }) => replica))
@@ -262,6 +260,14 @@ export function toFinding(trouble: Trouble, evidence: Recorded): ApiFailing | Wr
   const senders = unique(groups.map(({ example }) => example.sender)).slice(0, NAMED_SENDERS)
   const writers = writersOf(groups).slice(0, NAMED_SENDERS)
   return { kind: 'writes_refused', route, senders, writers, ...facts }
+}
+
+/** The counts should fit the stated period, but not at the cost of the reason or of a failing route. */
+function statedWrites({ recent, reason }: Trouble): Writes {
+  const complete = completePart(recent)
+  const failingRoutes = (writes: Writes) => routesOf(writes.filter((one) => !hasWorked(one))).length
+  const hasReason = complete.some(({ result }) => result === reason)
+  return hasReason && failingRoutes(complete) === failingRoutes(recent) ? complete : recent
 }
 
 /** The most frequent comes first. */
