@@ -58,9 +58,12 @@ export function highMarkOf(view: ScopeView, now: number): HighMark | undefined {
  */
 function relevantMs({ token, mark, isObserved }: RefusedToken, current: Token): number {
   if (mark === current) return NIGHTLY_MS
-  // A takeover in a later generation shows that new owners get through.
-  if (mark > current || splitToken(token).generation !== splitToken(current).generation) return 0
-  return isObserved && isOutlier(mark, token) ? NIGHTLY_MS : EARLIER_MARK_MS
+  const { generation, number } = splitToken(mark)
+  // `store resume` sets the number 0, and a takeover since then shows that new owners get through.
+  if (mark > current || generation !== splitToken(current).generation || number === 0n) return 0
+  if (isOutlier(mark, token)) return isObserved ? NIGHTLY_MS : EARLIER_MARK_MS
+  // So does a takeover in a generation that the refused tokens lack.
+  return splitToken(token).generation === generation ? EARLIER_MARK_MS : 0
 }
 
 /** Drops the history before the last reset, because the order of tokens does not hold across it. */

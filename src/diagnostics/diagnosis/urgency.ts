@@ -40,7 +40,7 @@ export function urgencyOf(situation: Situation): Urgency {
   const isStillWriting = view.history.some(
     ({ event, until }) => event === 'stale_write' && now - Date.parse(until) < MINUTE,
   )
-  const isLockedOut = lacksGeneration || (isStillWriting && isUnowned(situation, view.mark))
+  const isLockedOut = (lacksGeneration || isStillWriting) && isUnowned(situation, view.mark)
   // With leases, the next request for one gets a token above the mark.
   if (isLockedOut && !settings.leases) return 'locked out'
   return unansweredMs(view.writes, now) > SOON ? 'slow' : 'none'

@@ -49,6 +49,7 @@ const TOO_HIGH = {
   'the highest token': [41, '9223372036854775807.9223372036854775807', 42, 43],
   'one timestamp': [TIMESTAMP, 42, 42, 43],
   'ever new timestamps': [TIMESTAMP, 42, TIMESTAMP + 1, 43, TIMESTAMP + 2],
+  'ever new tokens of a far generation': ['5000.1', 42, '5000.2', 43, '5000.3'],
   'a timestamp that follows a late write': [41, 40, TIMESTAMP, 42, 43],
   'a counter that has gone back': [5000, 4001, 4002, 4003],
 }
@@ -60,7 +61,7 @@ for (const [name, tokens] of Object.entries(TOO_HIGH)) {
     assert.equal(title, 'A mark seems too high.')
     assert.match(verdict, /^The mark seems too high/)
     assert.match(advice, /generation.*never issued.*token\.max.*reset --yes \/jobs\/17 TOKEN/)
-    const lastsMinutes = name === 'ever new timestamps' ? 0 : 25 * 60
+    const lastsMinutes = name.startsWith('ever new') ? 0 : 25 * 60
     assert.notEqual((await look(proxy, lastsMinutes * MINUTE)).highMark, undefined)
     assert.equal((await look(proxy, 27 * 60 * MINUTE)).highMark, undefined)
   })
@@ -73,6 +74,7 @@ const ORDINARY = {
   'tokens with gaps': [9000, 7000, 7400, 8100],
   'a late write at each takeover': [2, 1, 4, 3, 6, 5, 8, 7, 10, 9, 900],
   'a new generation that has solved it': [TIMESTAMP, 42, 43, '1.44'],
+  'old tokens beside the owners of a new generation': ['1.1', 41, 42, 43, 44, 45, '1.2'],
 }
 for (const [name, tokens] of Object.entries(ORDINARY)) {
   test(`no alarm for ${name}`, async (t) => {

@@ -115,8 +115,10 @@ for (const generation of ['1', '7032']) {
       assert.match(text, /raise their generation/)
       assert.doesNotMatch(text, /reset|too high/)
     }
-    await it.send('PUT /jobs/17/state', `${generation}.50`)
-    assert.deepEqual(await aboutMarks(), [])
+    for (const number of [0, 50]) {
+      await it.send('PUT /jobs/17/state', `${generation}.${number}`)
+      assert.deepEqual(await aboutMarks(), [])
+    }
   })
 }
 
