@@ -221,6 +221,6 @@ test('a finding counts every write since its first, also if a replica has merged
     )
     // Each write takes a millisecond.
     assert.equal(count, Date.parse(String(until)) - Date.parse(String(since)) + 1, result)
-    assert.ok(Number(count) >= 30, result)
+    assert.ok(count >= 30, result)
   }
 })

@@ -177,6 +177,22 @@ test('a failing route stays in the finding, although the refusals on another one
   ])
 })
 
+test('a handful of observed 4xx after a success stays ordinary when that success expires', () => {
+  for (const [pauseHours, count, expected] of [
+    [1, 5, []],
+    [1, 6, [[6]]],
+    [27, 1, [[1]]],
+  ] as const) {
+    const it = new Recorded({ observe: true })
+    it.record('PUT /jobs/1', 'missing', 'observed')
+    it.now += pauseHours * 3_600_000
+    const outcome = { kind: 'responded', status: 403 } as const
+    for (let i = 0; i < count; i++) it.record('PUT /jobs/1', 'missing', 'observed', { outcome })
+    it.now += 25.5 * 3_600_000
+    assert.deepEqual(factsOf(it.conclude(), 'writes_failing', 'count'), expected)
+  }
+})
+
 test('of several causes that need action, the finding names the latest', () => {
   assertEach(ofWrites, {
     '30 x 409, 10 x missing': 'action writes_refused 40/40 missing',

@@ -15,6 +15,7 @@ import {
 import {
   isoTime,
   isRecent,
+  latest,
   NAMED_SENDERS,
   routeRecords,
   writersOf,
@@ -58,14 +59,15 @@ export function judgeRecentWrites(evidence: Recorded): Finding[] {
 function* judgeRejections(evidence: Recorded): Iterable<Finding> {
   const { now } = evidence
   const records = routeRecords(evidence)
-  if (records.some(({ lastSuccessAt }) => isRecent(lastSuccessAt, now))) return
+  const workedAt = latest(records.map(({ lastSuccessAt }) => lastSuccessAt))
+  if (isRecent(workedAt, now)) return
   const rejected = records
     .flatMap(({ route, mode, rejections }) =>
       mode === 'observe' && rejections ? { route, ...rejections } : [],
     )
     .filter(({ until }) => isRecent(until, now))
   const last = maxBy(rejected, ({ until }) => until)
-  if (last === undefined) return
+  if (last === undefined || isHandful(streakOf(rejected), workedAt)) return
   const facts = factsOf({ ...streakOf(rejected), reason: last.reason })
   const routes = unique(rejected.map(({ route }) => route))
   yield { kind: 'writes_failing', severity: 'warning', routes, ...facts }
@@ -142,8 +144,8 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
   const isUnbroken = countOf(inARow) > HANDFUL || !current.some(hasWorked)
   const recent = isUnbroken ? inARow : current.slice(-RECENT_WRITES)
   const failed = recent.filter((one) => !hasWorked(one))
-  const isHandful = countOf(failed) <= HANDFUL && isRecent(workedAt, streakOf(failed).until)
-  if (isHandful || 2 * countOf(failed) < countOf(recent)) return undefined
+  if (isHandful(streakOf(failed), workedAt) || 2 * countOf(failed) < countOf(recent))
+    return undefined
   const unbroken = isUnbroken ? withoutEndedOutages(inARow, evidence.now) : []
   const classes = groupBy(unbroken, ({ result }) => classOf(result))
   // The remedy for an earlier cause may have been applied already.
@@ -153,6 +155,14 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
   )
   const [mostFrequent] = countReasons(urgent?.slice(-REFUSALS_IN_A_ROW) ?? failed)
   return mostFrequent && { recent, reason: mostFrequent.reason, needsAction: urgent !== undefined }
+}
+
+/** Whether these are only a few failures, and a write had worked not long before. */
+function isHandful(
+  { count, until }: Pick<CountedWrite, 'count' | 'until'>,
+  workedAt: number,
+): boolean {
+  return count <= HANDFUL && isRecent(workedAt, until)
 }
 
 /** An outage of earlier days has not gone on, if the API has responded since. */
