@@ -308,9 +308,11 @@ test('the records of 0.3.0 show refusals and failures since the last success', (
 
 test('an outage of earlier days adds to a new one only if the API has not responded since', () => {
   const severityAfter = (between: string) =>
-    after(`200, 3 x reset, ${between}72h, 3 x reset`).conclude()[0]?.severity
+    after(`200, 3 x reset, ${between}72h, 3 x reset`, SETTINGS).conclude()[0]?.severity
   assert.equal(severityAfter(''), 'action')
-  assert.equal(severityAfter('1s, 409, '), 'warning')
+  assert.equal(severityAfter('1s, 503 /files/a, '), 'action')
+  for (const response of ['409', '409 /files/a', '200 /files/a'])
+    assert.equal(severityAfter(`1s, ${response}, `), 'warning', response)
 })
 
 test('an outage goes on if an API that could not be reached responds with a 5xx', () => {

@@ -1,6 +1,7 @@
 /** The one rule that says whether the recent writes of a route mostly work. */
 import { groupBy, maxBy, sumBy, unique } from '../../../base/lists.ts'
 import { longestWaitMs } from '../../../config/settle.ts'
+import { recentOf } from '../../records/recent.ts'
 import { NO_ROUTE, RECENT_WRITES, STALE, TRANSIENT, WORKED } from '../../records/types.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
 import type { Overview } from '../../views.ts'
@@ -146,7 +147,7 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
   const failed = recent.filter((one) => !hasWorked(one))
   if (isHandful(streakOf(failed), workedAt) || 2 * countOf(failed) < countOf(recent))
     return undefined
-  const unbroken = isUnbroken ? withoutEndedOutages(inARow, evidence.now) : []
+  const unbroken = isUnbroken ? withoutEndedOutages(inARow, evidence) : []
   const classes = groupBy(unbroken, ({ result }) => classOf(result))
   // The remedy for an earlier cause may have been applied already.
   const urgent = maxBy(
@@ -165,13 +166,20 @@ function isHandful(
   return count <= HANDFUL && isRecent(workedAt, until)
 }
 
-/** An outage of earlier days has not gone on, if the API has responded since. */
-function withoutEndedOutages(failed: Writes, now: number): Writes {
-  const responded = failed.findLastIndex(({ result }) => Number(result) > 0 && !OUTAGES.has(result))
-  const isOutage = (result: string) => OUTAGES.has(result) || result === 'unreachable'
-  return failed.filter(
-    ({ result, until }, i) => i > responded || !isOutage(result) || isRecent(until, now),
-  )
+/** An outage of earlier days has not gone on, if the API has responded since, on any route. */
+function withoutEndedOutages(failed: Writes, evidence: Recorded): Writes {
+  const isOldOutage = ({ result, until }: CountedWrite) =>
+    (OUTAGES.has(result) || result === 'unreachable') && !isRecent(until, evidence.now)
+  if (!failed.some(isOldOutage)) return failed
+  const records = routeRecords(evidence)
+  const errors = records
+    .flatMap((record) => recentOf(record).counted)
+    .filter(({ result }) => Number(result) > 0 && !OUTAGES.has(result))
+  const respondedAt = latest([
+    ...records.map(({ lastSuccessAt }) => lastSuccessAt),
+    ...errors.map(({ until }) => until),
+  ])
+  return failed.filter((one) => !isOldOutage(one) || one.until > respondedAt)
 }
 
 /** Failures from before a recovery must not add up with later ones. */
