@@ -129,10 +129,11 @@ export class Workload {
 
   /**
    * Scales the Deployment, and waits until it has only ready Pods of its newest template, and the Service leads to
-   * each of them. Resolves with these Pods.
+   * each of them, and to no earlier one. Resolves with these Pods.
    */
   async rollOut(replicas: number): Promise<[Pod, ...Pod[]]> {
     const target = `/apis/apps/v1/namespaces/${this.namespace}/deployments/jobs-api`
+    const earlier = await this.pods()
     await this.cluster.patch(target, { spec: { replicas } })
     await eventually(async () => {
       const { body } = await this.cluster.ask('GET', target)
@@ -148,9 +149,12 @@ export class Workload {
     }, `${replicas} Pods are ready, and no others are left`)
     const [first, ...rest] = await this.pods()
     assert.ok(first)
-    for (const pod of [first, ...rest])
+    const current: [Pod, ...Pod[]] = [first, ...rest]
+    for (const pod of current)
       await eventually(() => this.isRouted(pod), `the Service leads to ${pod.name}`)
-    return [first, ...rest]
+    for (const pod of earlier.filter(({ ip }) => current.every((one) => one.ip !== ip)))
+      await eventually(async () => !(await this.isRouted(pod)), `${pod.name} has left the Service`)
+    return current
   }
 
   /** Whether kube-proxy sends new connections to the Pod. */
