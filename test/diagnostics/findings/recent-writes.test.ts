@@ -177,6 +177,19 @@ test('a failing route stays in the finding, although the refusals on another one
   ])
 })
 
+test('the counts of a finding include its reason, although later failures were merged', () => {
+  const [one, other] = replicas()
+  play(other, '5 x 404')
+  play(one, '200, 3 x 500')
+  play(other, '60 x 404')
+  const findings = one.conclude(other.recorder.read())
+  const reasons = [
+    { reason: '404', count: 31 },
+    { reason: '500', count: 3 },
+  ]
+  assert.deepEqual(factsOf(findings, 'writes_failing', 'reason', 'reasons'), [['500', reasons]])
+})
+
 test('a handful of observed 4xx after a success stays ordinary when that success expires', () => {
   for (const [pauseHours, count, expected] of [
     [1, 5, []],
