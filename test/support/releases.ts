@@ -7,7 +7,7 @@ import { CACHE } from '../deploy/tools.ts'
 import { whyNoHistory } from './history.ts'
 import { skipReason } from './needs.ts'
 
-/** The commits that were released, oldest first: the three builds of 0.1.0, then 0.2.0 to 0.5.0. */
+/** The commits that were released, oldest first: the three builds of 0.1.0, then 0.2.0 to 0.6.0. */
 export const RELEASES = [
   '05c7c57',
   '70fe8ff',
@@ -16,6 +16,7 @@ export const RELEASES = [
   '85e58d5',
   '3107613',
   '72849e7',
+  '1d4d0ba',
 ] as const
 
 export type Release = (typeof RELEASES)[number]
@@ -27,7 +28,7 @@ function buildOf(commit: Release): string {
   return `npx tsc --noCheck -p src/client && node ${bundle}`
 }
 
-export const LAST_RELEASE: Release = '72849e7'
+export const LAST_RELEASE: Release = '1d4d0ba'
 
 /** The releases that can share a store with this build. */
 export const REPLICA_RELEASES = RELEASES.filter((release) => release !== '05c7c57')

@@ -120,6 +120,7 @@ const SQLITE = [
   [6, '85e58d5'],
   [6, '3107613'],
   [6, '72849e7'],
+  [6, '1d4d0ba'],
 ] as const
 
 for (const [version, commit] of SQLITE) {

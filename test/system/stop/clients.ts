@@ -15,6 +15,7 @@ export const programs = async () => ({
   '0.3.0': await releasedCli('85e58d5'),
   '0.4.0': await releasedCli('3107613'),
   '0.5.0': await releasedCli('72849e7'),
+  '0.6.0': await releasedCli('1d4d0ba'),
   new: CLI,
 })
 

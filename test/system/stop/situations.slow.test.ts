@@ -1,5 +1,5 @@
 /**
- * What a restart does to requests. Each situation runs against 0.3.0, 0.4.0, 0.5.0 and this build,
+ * What a restart does to requests. Each situation runs against 0.3.0 to 0.6.0 and this build,
  * with five clients each. What any release completes, this build must complete, unless the situation
  * lists that client in `conflicts`.
  */
