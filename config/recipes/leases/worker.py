@@ -228,7 +228,7 @@ def _connect(url, timeout):
 
 def _exchange(connection, method, path, body, headers):
     # The proxy may respond and close the connection before it has read the whole body.
-    with suppress(BrokenPipeError, ConnectionResetError):
+    with suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
         connection.request(method, path, body, headers)
     with connection.getresponse() as response:
         return Response(response.status, response.headers, response.read())
