@@ -57,6 +57,10 @@ async function finishWithPortClosed(components: Components, time: StopTime): Pro
   replica.resign()
   await closePort(components, time)
   await finishRequests(components, time, proxy.whenIdle())
+  // A response that began before the stop has promised keep-alive, so its client may send another
+  // request. That request must get a refusal, because a client cannot repeat it after a reset.
+  await drainConnections(components, time)
+  await time.wait(proxy.whenIdle(), LEAST_STEP_MS)
 }
 
 /** Renews and releases leases until the other requests have ended. */

@@ -213,7 +213,7 @@ test("a flood of connections leaves a stop within the kubelet's last two seconds
   const plain = await stepsOf(t, flood)
   const sqlite = await stepsOf(t, { ...flood, leases: 'sqlite', leaseRequestsEndAt: NEVER })
   const leader = await stepsOf(t, { ...flood, leases: 'leader', successorAt: NEVER })
-  assert.deepEqual([plain['end'], sqlite['end'], leader['end']], [1_000, 1_550, 1_300])
+  assert.deepEqual([plain['end'], sqlite['end'], leader['end']], [1_200, 1_550, 1_500])
 })
 
 for (const [name, mode, reconnectMs] of [

@@ -56,6 +56,26 @@ for (const [name, mode] of Object.entries({
       })
     }
 
+    test('responds to a request on the connection of a download that it has waited for', async (t) => {
+      const { api, start } = await startRestarts(t)
+      const proxy = await start(mode)
+      const token = await tokenFor(proxy)
+      const client = await connect(t, proxy.port)
+      client.send(head(token).replace('PUT /jobs/17/state', 'GET /jobs/17/held'))
+      await until(() => api.held.length > 0)
+      api.held[0]?.writeHead(200, { 'Content-Length': 10 }).write('first')
+      await until(() => client.received.endsWith('first'))
+      assert.match(client.received, /^Connection: keep-alive/im)
+      const stopped = proxy.close()
+      // Longer than the grace period, so that only the download delays the stop.
+      await sleep(1_500)
+      client.socket.once('data', () => client.send(head(token, 'Content-Length: 0')))
+      api.held[0]?.end(' last')
+      await until(() => client.ended || client.closed)
+      assert.match(client.received, /first lastHTTP\/1\.1 503 [^]*^Fencing-Stopping: true/im)
+      assert.deepEqual([api.seen.length, await stopped], [1, { clean: true }])
+    })
+
     test('is unclean if it aborts a write that was sent', async (t) => {
       const { hold, start, startNext } = await startRestarts(t)
       const proxy = await start({ ...mode, ...AT_ONCE })
