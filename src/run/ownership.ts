@@ -8,6 +8,7 @@ import {
 } from '../client/client.ts'
 import { headersOf, type ScopedToken } from '../client/headers.ts'
 import { EXIT, RunError } from './exit.ts'
+import { UnreleasedLeases } from './release.ts'
 import { repeatFlag, type RunSettings } from './settings.ts'
 import { createFetch, reasonOf } from './transport.ts'
 import { WaitNotices, explainingWaits } from './waits.ts'
@@ -21,7 +22,8 @@ export interface Ownership {
   readonly headers: Readonly<Record<string, string>>
   /** Aborted when a lease is lost. Reading it checks the clock. */
   readonly signal: AbortSignal
-  release(): Promise<void>
+  /** Waits for an unavailable proxy while the leases last, unless `giveUp` is aborted. */
+  release(giveUp?: AbortSignal): Promise<void>
 }
 
 /** Takes the leases, unless tokens were given. Rejects with a RunError, or the reason of `signal`. */
@@ -42,7 +44,8 @@ export async function own(
   const notices = new WaitNotices(say)
   // With this code, a run that loses prints nothing, and any wait for other workers may end that way.
   const isQuiet = settings.conflictExitCode === 0
-  const send = awaitingCancel(createFetch(settings), signal)
+  const unreleased = new UnreleasedLeases()
+  const send = awaitingCancel(unreleased.tracking(createFetch(settings)), signal)
   // A lease is released only after the command has ended.
   const client = new FencingClient(url, {
     ...options,
@@ -54,7 +57,15 @@ export async function own(
     else if (!isQuiet) notices.add(reason.scope, `Held by ${reason.holder ?? 'another worker'}.`)
   }
   try {
-    return await client.acquireLeases({ ...terms, signal, onWait })
+    const group = await client.acquireLeases({ ...terms, signal, onWait })
+    return {
+      leases: group.leases,
+      headers: group.headers,
+      get signal() {
+        return group.signal
+      },
+      release: (giveUp) => unreleased.release(group, giveUp, say),
+    }
   } catch (error) {
     if (!(error instanceof LeaseError)) throw error
     throw new RunError(exitCodeFor(error, settings), describe(error) + adviceFor(error, settings))

@@ -36,7 +36,7 @@ interface Run {
   readonly settings: RunSettings
   readonly watchdog: Watchdog
   readonly descriptors: readonly number[]
-  /** Aborted by a stop signal. It counts only until the command starts. */
+  /** Aborted by a stop signal. A command that has started gets the signal, and may continue. */
   readonly interrupted: AbortSignal
   readonly say: (message: string) => void
 }
@@ -115,10 +115,12 @@ async function runAsOwner(run: Run): Promise<ExitStatus> {
   const warning = await describeNesting(process.env, settings)
   if (warning !== undefined) say(warning)
   const ownership = await own(settings, interrupted, say)
+  const cutShort = new AbortController()
   try {
-    return await supervise(run, ownership)
+    return await supervise(run, ownership, cutShort)
   } finally {
-    await ownership.release().catch((error: unknown) => {
+    const giveUp = AbortSignal.any([interrupted, cutShort.signal])
+    await ownership.release(giveUp).catch((error: unknown) => {
       say(`the lease was not released, and will expire. ${describe(asError(error))}`)
     })
   }
@@ -128,6 +130,7 @@ async function runAsOwner(run: Run): Promise<ExitStatus> {
 async function supervise(
   { command, settings, watchdog, descriptors, interrupted, say }: Run,
   ownership: Ownership,
+  cutShort: AbortController,
 ): Promise<ExitStatus> {
   const outcomes = new Outcomes(settings, ownership, say, hasNestedUrl(command))
   const forwarder = new Forwarder(settings, ownership, outcomes)
@@ -144,7 +147,7 @@ async function supervise(
   interrupted.throwIfAborted()
   const args = replaceUrl(command, local)
   const env = environmentOf(process.env, local, ownership, settings)
-  const failure = firstFailure(settings, ownership, forwarder)
+  const failure = firstFailure(settings, ownership, forwarder, cutShort)
   // This must follow `firstFailure`, whose listener misses a loss that has already happened.
   if (ownership.signal.aborted) throw lossOf(ownership)
   const child = await startChild(args, {
@@ -196,18 +199,26 @@ function describeLeftovers(names: readonly string[]): string {
   return `ending what the command left running: ${list}. If their work matters, let the command wait for them.`
 }
 
-/** Resolves with the first reason to end the command. */
+/**
+ * Resolves with the first reason to end the command. A stale write and `--max-time` also abort
+ * `cutShort`, even after the command has ended.
+ */
 function firstFailure(
   { maxTimeMs }: RunSettings,
   ownership: Ownership,
   forwarder: Forwarder,
+  cutShort: AbortController,
 ): Promise<RunError> {
   return new Promise((resolve) => {
+    const fail = (error: RunError) => {
+      cutShort.abort()
+      resolve(error)
+    }
     ownership.signal.addEventListener('abort', () => resolve(lossOf(ownership)))
-    forwarder.once('overtaken', resolve)
+    forwarder.once('overtaken', fail)
     if (maxTimeMs === undefined) return
     const message = `the command has run for longer than --max-time ${formatDuration(maxTimeMs)}`
-    setTimeout(() => resolve(new RunError(EXIT.maxTime, message)), maxTimeMs)
+    setTimeout(() => fail(new RunError(EXIT.maxTime, message)), maxTimeMs)
   })
 }
 

@@ -10,18 +10,13 @@ import { startRelay, type Relay } from '../client/relay.ts'
 import { leased, release } from '../core/lease/asks.ts'
 import { listenOn, startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
 import { pause } from '../support/pause.ts'
-import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
+import { SCOPE, preloading, startFence, startIdleRun, startRun } from './wrapper.ts'
 
 const releases = ({ requests }: Relay) => requests.filter((line) => line.startsWith('DELETE '))
 const renewals = ({ requests }: Relay) => requests.filter((line) => line.endsWith('/renew'))
 
 /** On a busy machine, a request for a short lease may time out. With a wait, it is sent again. */
 const SHORT_LEASE = ['--ttl', '3s', '--wait', '1m']
-
-/** The environment that loads `code` into `run`. */
-function preloading(code: string): NodeJS.ProcessEnv {
-  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(code)}` }
-}
 
 /** After `code` has called `pause`, an hour has passed, and no timer has run. */
 function withPause(code: string): NodeJS.ProcessEnv {
@@ -179,14 +174,6 @@ describe('the lease of a run', { timeout: 240_000, concurrency: 2 }, () => {
     run.child.stdin.end()
     await run.exits(0)
     assert.equal(await isHeld(), false)
-  })
-
-  test('does not change the exit code if its release fails', async (t) => {
-    const relay = await startRelay(t, (await startFence(t)).proxy.port)
-    relay.drops = (line) => line.startsWith('DELETE ')
-    const run = startRun(t, relay.url, [], 'exit 7')
-    await run.exits(7)
-    assert.match(run.stderr, /the lease was not released, and will expire/)
   })
 })
 

@@ -70,3 +70,8 @@ export async function startFence(t: TestContext, overrides: Overrides = { leases
     (await request(proxy.port, { path: `/_fencing/leases?scope=${SCOPE}` })).status === 200
   return { upstream, proxy, url: `http://127.0.0.1:${proxy.port}`, isHeld }
 }
+
+/** The environment that loads `code` into `run`. */
+export function preloading(code: string): NodeJS.ProcessEnv {
+  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(code)}` }
+}
