@@ -217,6 +217,22 @@ test('a small body that is aborted on a route with repeat: once: nothing was sen
   assert.equal((await write(proxy.port, 41)).headers['fencing-result'], 'accepted')
 })
 
+for (const side of ['client', 'upstream']) {
+  test(`with repeat: once, a token stays spent if the ${side} disconnects after 2 of 9 MB`, async (t) => {
+    const upstream = await startUpstream(t)
+    const routes = [{ ...ROUTE, repeat: 'once' as const }]
+    const proxy = await startProxy(t, upstream.url, { routes })
+    const client = await connect(t, proxy.port)
+    client.send(head(41, 'Content-Length: 9000000') + 'x'.repeat(2_000_000))
+    await until(() => upstream.seen[0]?.body.length === 2_000_000)
+    if (side === 'client') client.socket.destroy()
+    else upstream.server.closeAllConnections()
+    await until(inFlight(proxy, 0))
+    assert.equal((await write(proxy.port, 41)).headers['fencing-result'], 'repeated')
+    assert.equal(upstream.seen.length, 1)
+  })
+}
+
 test('a stop waits for small bodies that are not whole: they arrive or time out, and the stop is clean', async (t) => {
   const upstream = await startUpstream(t)
   const proxy = await startProxy(t, upstream.url, { clientTimeoutMs: 400 })

@@ -14,6 +14,7 @@ const POST = { methods: ['POST'] }
 const ALL = { path: '/**' }
 const FOLDS = { caseInsensitive: true }
 const FOLDING = rpc('job-{id}', { path: '/other', ...FOLDS })
+const ANY_KIND = { ...ROUTE, path: '/api/{kind}/{id}', scope: '/{kind}/{id}' }
 
 type Change = readonly [what: string, before: Route[], after: Route[]]
 
@@ -39,6 +40,10 @@ const RENAMES: readonly Change[] = [
   ['a name in place of a route', [ROUTE, rpc('a')], [rpc('a b')]],
   ['a name with caseInsensitive', [rpc('a')], [rpc('a b', FOLDS)]],
   ['the scopes of another route as a uuid', [ROUTE, rpc('a')], [ROUTE, rpc('a /jobs/{id:uuid} b')]],
+  ['some scopes of a wider route as a uuid', [ANY_KIND, rpc('a')], [ANY_KIND, rpc('a /jobs/{id:uuid}')]],
+  ['a wider pattern with a uuid than another route has', [ROUTE, rpc('a')], [ROUTE, rpc('a /{kind}/{id:uuid}')]],
+  ['a uuid on the first of two routes with one path', [ROUTE, rpc('a', POST), rpc('x')], [ROUTE, rpc('a /jobs/{id:uuid}', POST), rpc('x')]],
+  ['a uuid on the second of two routes with one path', [ROUTE, rpc('a', POST), rpc('x')], [ROUTE, rpc('a', POST), rpc('x /jobs/{id:uuid}')]],
   ['the scopes of another route without case', [ROUTE, rpc('a', FOLDS)], [ROUTE, rpc('a /JOBS/{id}', FOLDS)]],
   ['names that a Destination spells without case', [FOLDING, rpc('a')], [FOLDING, rpc('a {lock}')]],
 ]
