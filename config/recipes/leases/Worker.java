@@ -5,18 +5,28 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
+import java.io.FileInputStream;
 import java.io.IOException;
+import java.io.InputStream;
+import java.io.UncheckedIOException;
 import java.net.ConnectException;
 import java.net.URI;
 import java.net.URLEncoder;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
+import java.net.http.HttpRequest.BodyPublisher;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse;
 import java.net.http.HttpResponse.BodyHandlers;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.attribute.BasicFileAttributes;
 import java.security.SecureRandom;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Base64;
+import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
@@ -44,21 +54,36 @@ class Worker {
 
   public static void main(String[] args) throws IOException, InterruptedException {
     // Without these, HttpClient repeats a GET or HEAD whose connection breaks. They apply to every
-    // HttpClient of the program, and also keep each from following redirects.
+    // HttpClient of the program: none can then follow a redirect, or log in with an Authenticator.
     System.setProperty("jdk.httpclient.redirects.retrylimit", "1");
     System.setProperty("jdk.httpclient.disableRetryConnect", "true");
 
     // By default, SIGTERM would end the program without leaving the `try` block. So one shutdown
-    // hook cancels the wait for the lease, and from the grant on, another releases the lease.
+    // hook cancels the wait for the lease, and from the grant on, another stops the work.
     var main = Thread.currentThread();
     var cancelWait = new Thread(() -> interruptAndJoin(main));
     Runtime.getRuntime().addShutdownHook(cancelWait);
 
     try (var lease = Lease.acquire(PROXY, SCOPE, TTL, WAIT)) {
-      Runtime.getRuntime().addShutdownHook(new Thread(lease::close));
+      Runtime.getRuntime().addShutdownHook(new Thread(() -> stopWork(main, lease)));
       Runtime.getRuntime().removeShutdownHook(cancelWait);
       work(lease);
     }
+  }
+
+  /** Ends the work before the release, so that it does not overlap with the next owner's work. */
+  static void stopWork(Thread worker, Lease lease) {
+    if (!isInExit(worker)) {
+      interruptAndJoin(worker);
+    }
+    lease.close();
+  }
+
+  /** A thread that has called System.exit waits for the shutdown hooks, and never ends. */
+  static boolean isInExit(Thread thread) {
+    return Arrays.stream(thread.getStackTrace())
+        .map(frame -> frame.getClassName() + "." + frame.getMethodName())
+        .anyMatch("java.lang.Runtime.exit"::equals);
   }
 
   static void interruptAndJoin(Thread thread) {
@@ -88,6 +113,10 @@ final class Lease implements AutoCloseable {
   private static final Duration REQUEST_TIMEOUT = Duration.ofSeconds(60);
   // A grant waits for older writes, so keep this above the proxy's fence.takeoverTimeout.
   private static final Duration GRANT_TIMEOUT = Duration.ofSeconds(80);
+  private static final Duration DEADLINE_CHECK_INTERVAL = Duration.ofSeconds(1);
+  private static final Map<String, Integer> MILLIS_PER_UNIT =
+      Map.of("ms", 1, "s", 1_000, "m", 60_000, "h", 3_600_000);
+  private static final int MAX_BYTES_IN_MEMORY = 1 << 20;
   private static final HttpClient HTTP =
       HttpClient.newBuilder()
           .version(HttpClient.Version.HTTP_1_1)
@@ -96,24 +125,32 @@ final class Lease implements AutoCloseable {
 
   private final URI proxy;
   private final String scope;
-  private final Duration ttl;
+  private final String key;
   private final CompletableFuture<String> lost = new CompletableFuture<>();
   private final ExecutorService background = Executors.newCachedThreadPool();
   // Until the grant, the request's retrySecret stands in for the lease's id.
   private String id = randomSecret();
   private String token;
+  private volatile Duration ttl;
   private volatile long deadlineNanos;
 
-  private Lease(URI proxy, String scope, Duration ttl) {
+  private Lease(URI proxy, String scope, Duration ttl, String key) {
     this.proxy = proxy;
     this.scope = scope;
     this.ttl = ttl;
+    this.key = key;
   }
 
   /** Leases a scope. Waits up to {@code wait} for another holder, or for a proxy that is down. */
   public static Lease acquire(URI proxy, String scope, Duration ttl, Duration wait)
       throws IOException, InterruptedException {
-    var lease = new Lease(proxy, scope, ttl);
+    return acquire(proxy, scope, ttl, wait, null);
+  }
+
+  /** Leases a scope from a proxy that has {@code clients}. A null key means no key. */
+  public static Lease acquire(URI proxy, String scope, Duration ttl, Duration wait, String key)
+      throws IOException, InterruptedException {
+    var lease = new Lease(proxy, scope, ttl, key == null ? null : checkedKey(key));
     try {
       lease.start(wait);
       return lease;
@@ -140,19 +177,44 @@ final class Lease implements AutoCloseable {
 
   /** Begins a request for {@link #send}, with the token. */
   public HttpRequest.Builder newRequest(String path) {
-    return HttpRequest.newBuilder(uriOf(path))
-        .header("Fencing-Token", token)
-        .header("Fencing-Token-Scope", percentEncode(scope))
-        .timeout(REQUEST_TIMEOUT);
+    var request =
+        HttpRequest.newBuilder(uriOf(path))
+            .header("Fencing-Token", token)
+            .header("Fencing-Token-Scope", percentEncode(scope))
+            .timeout(REQUEST_TIMEOUT);
+    // A token with a seal needs no key.
+    return token.contains("~") ? request : withKey(request);
+  }
+
+  /**
+   * Returns a file as a request's body. Use this instead of BodyPublishers.ofFile, which trusts the
+   * file's size: it sends nothing of a file in /proc, and fails if a file grows.
+   */
+  public static BodyPublisher fileBody(Path path) throws IOException {
+    var file = Files.readAttributes(path, BasicFileAttributes.class);
+    if (!file.isRegularFile()) {
+      var stream = new FileInputStream(path.toFile());
+      return BodyPublishers.ofInputStream(() -> stream);
+    }
+    if (file.size() <= MAX_BYTES_IN_MEMORY) {
+      return BodyPublishers.ofByteArray(Files.readAllBytes(path));
+    }
+    var content = BodyPublishers.ofInputStream(() -> new FilePrefix(path, file));
+    return BodyPublishers.fromPublisher(content, file.size());
   }
 
   /**
    * Sends a request from {@link #newRequest}, and returns its response, even a redirect. After an
-   * exception, the API may or may not have received the request.
+   * exception, the API may or may not have received the request. The whole response is held in
+   * memory.
    *
-   * <p>The request waits while the proxy restarts. A body of unknown length, such as a stream, is
-   * sent only once. So is a GET or HEAD whose connection breaks, but only with the system
-   * properties that the example sets.
+   * <p>The request waits while the proxy restarts, so a body of known length must yield the same
+   * bytes each time. A large upload can still fail then, with a broken pipe. A GET or HEAD whose
+   * connection breaks is sent only once, but only with the system properties that the example sets.
+   *
+   * <p>Warning: a body of unknown length, such as a pipe or another stream, is sent only once, and
+   * chunked. Some APIs, such as Django on gunicorn, read a chunked body as empty, and still respond
+   * with 200.
    */
   public HttpResponse<byte[]> send(HttpRequest request) throws IOException, InterruptedException {
     boolean canResend = request.bodyPublisher().map(body -> body.contentLength() >= 0).orElse(true);
@@ -171,7 +233,7 @@ final class Lease implements AutoCloseable {
       } catch (ConnectException e) {
         // No connection was opened, so nothing was sent.
       }
-      NANOSECONDS.sleep(Math.min(RETRY_PAUSE.toNanos(), timeUntil(deadlineNanos).toNanos()));
+      sleepWithinLease(RETRY_PAUSE);
     }
   }
 
@@ -183,12 +245,16 @@ final class Lease implements AutoCloseable {
     }
     lost.complete("it was released");
     background.shutdownNow();
-    // An earlier interrupt must not prevent the release.
+    // An interrupt, earlier or meanwhile, must not prevent the release.
     boolean interrupted = Thread.interrupted();
-    try {
-      release();
-    } catch (InterruptedException e) {
-      interrupted = true;
+    long giveUp = System.nanoTime() + RELEASE_TIMEOUT.toNanos();
+    while (true) {
+      try {
+        release(giveUp);
+        break;
+      } catch (InterruptedException e) {
+        interrupted = true;
+      }
     }
     if (interrupted) {
       Thread.currentThread().interrupt();
@@ -253,12 +319,14 @@ final class Lease implements AutoCloseable {
       check();
       long sent = System.nanoTime();
       try {
-        int status = call("POST", "/" + id + "/renew", "", ttl.dividedBy(4)).statusCode();
-        if (status == 200) {
+        var response = call("POST", "/" + id + "/renew", "", ttl.dividedBy(4));
+        if (response.statusCode() == 200) {
+          // After a crash of the proxy, this can be less than the requested TTL.
+          ttl = ttlOf(response.body());
           deadlineNanos = sent + ttl.toNanos();
           return;
         }
-        if (status == 410) {
+        if (response.statusCode() == 410) {
           lost.complete("the proxy has ended it");
         }
       } catch (IOException e) {
@@ -277,13 +345,13 @@ final class Lease implements AutoCloseable {
 
   private Void watchDeadline() throws LostException, InterruptedException {
     while (true) {
-      sleep(timeUntil(deadlineNanos));
+      // A renewal with a shorter TTL can make the deadline earlier.
+      sleepWithinLease(DEADLINE_CHECK_INTERVAL);
       check();
     }
   }
 
-  private void release() throws InterruptedException {
-    long giveUp = System.nanoTime() + RELEASE_TIMEOUT.toNanos();
+  private void release(long giveUp) throws InterruptedException {
     while (!timeUntil(giveUp).isZero()) {
       try {
         call("DELETE", "/" + id + "?scope=" + percentEncode(scope), "", RELEASE_TIMEOUT);
@@ -298,7 +366,7 @@ final class Lease implements AutoCloseable {
   private HttpResponse<String> call(String method, String path, String json, Duration timeout)
       throws IOException, InterruptedException {
     var request =
-        HttpRequest.newBuilder(uriOf(LEASES + path))
+        withKey(HttpRequest.newBuilder(uriOf(LEASES + path)))
             .method(method, BodyPublishers.ofString(json))
             .header("Content-Type", "application/json")
             .timeout(timeout)
@@ -309,6 +377,14 @@ final class Lease implements AutoCloseable {
       throw new IOException(status + " " + response.body());
     }
     return response;
+  }
+
+  private HttpRequest.Builder withKey(HttpRequest.Builder request) {
+    return key == null ? request : request.header("Fencing-Key", key);
+  }
+
+  private void sleepWithinLease(Duration duration) throws InterruptedException {
+    NANOSECONDS.sleep(Math.min(duration.toNanos(), timeUntil(deadlineNanos).toNanos()));
   }
 
   /** Appends the path. URI.resolve could lead to another host, which would get the token. */
@@ -328,6 +404,14 @@ final class Lease implements AutoCloseable {
     NANOSECONDS.sleep(duration.toNanos());
   }
 
+  /** The error of HttpClient for an invalid header would quote the key. */
+  private static String checkedKey(String key) {
+    if (!key.strip().matches("[ -~]+")) {
+      throw new IllegalArgumentException("key must be one line of printable ASCII");
+    }
+    return key.strip();
+  }
+
   private static String randomSecret() {
     var bytes = new byte[16];
     new SecureRandom().nextBytes(bytes);
@@ -344,12 +428,58 @@ final class Lease implements AutoCloseable {
     return "\"" + text.replace("\\", "\\\\").replace("\"", "\\\"") + "\"";
   }
 
-  /** Enough for a grant's id and token, which have no escapes. */
+  /** Enough for a grant's id, token and TTL, which have no escapes. */
   private static String jsonValue(String json, String key) throws IOException {
     var matcher = Pattern.compile("\"" + key + "\":\"([^\"]*)\"").matcher(json);
     if (!matcher.find()) {
       throw new IOException("no lease: the response lacks \"" + key + "\"");
     }
     return matcher.group(1);
+  }
+
+  private static Duration ttlOf(String json) throws IOException {
+    var matcher = Pattern.compile("(\\d+)(ms|s|m|h)").matcher(jsonValue(json, "ttl"));
+    if (!matcher.matches()) {
+      throw new IOException("the response lacks a TTL");
+    }
+    long count = Long.parseLong(matcher.group(1));
+    return Duration.ofMillis(count * MILLIS_PER_UNIT.get(matcher.group(2)));
+  }
+
+  /** Reads a file up to the size that it had when it was measured. */
+  private static final class FilePrefix extends InputStream {
+    private final InputStream file;
+    private long rest;
+
+    FilePrefix(Path path, BasicFileAttributes measured) {
+      try {
+        var current = Files.readAttributes(path, BasicFileAttributes.class);
+        if (!Objects.equals(current.fileKey(), measured.fileKey())) {
+          throw new IOException(path + " was replaced by another file");
+        }
+        file = Files.newInputStream(path);
+      } catch (IOException e) {
+        throw new UncheckedIOException(e);
+      }
+      rest = measured.size();
+    }
+
+    @Override
+    public int read() throws IOException {
+      var one = new byte[1];
+      return read(one) < 0 ? -1 : Byte.toUnsignedInt(one[0]);
+    }
+
+    @Override
+    public int read(byte[] buffer, int offset, int length) throws IOException {
+      int count = rest == 0 ? -1 : file.read(buffer, offset, (int) Math.min(length, rest));
+      rest -= Math.max(count, 0);
+      return count;
+    }
+
+    @Override
+    public void close() throws IOException {
+      file.close();
+    }
   }
 }

@@ -13,14 +13,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log"
 	"net"
 	"net/http"
 	"net/url"
 	"os"
 	"os/signal"
+	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -31,6 +34,9 @@ const (
 	releaseTimeout = 3 * time.Second
 	// A grant waits for older writes, so keep this above the proxy's fence.takeoverTimeout.
 	grantTimeout = 80 * time.Second
+
+	deadlineCheckInterval = time.Second
+	maxBytesInMemory      = 1 << 20
 )
 
 // ErrLeaseLost means that the work must stop. Test for it with errors.Is.
@@ -47,8 +53,9 @@ var transport = &http.Transport{
 type Lease struct {
 	proxy  string
 	scope  string
-	ttl    time.Duration
-	id     string // until the grant, the request's retrySecret
+	key    string
+	ttl    time.Duration // after Acquire, only keepRenewing's goroutine uses it
+	id     string        // until the grant, the request's retrySecret
 	token  string
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -61,6 +68,18 @@ type Lease struct {
 // Acquire leases scope. It waits up to wait for another holder, or for a proxy that is down.
 // Canceling ctx ends the wait, and later the renewals. The caller must call Release.
 func Acquire(ctx context.Context, proxy, scope string, ttl, wait time.Duration) (*Lease, error) {
+	return AcquireWithKey(ctx, proxy, scope, ttl, wait, "")
+}
+
+// AcquireWithKey is Acquire for a proxy that has `clients`. An empty key means no key.
+func AcquireWithKey(
+	ctx context.Context, proxy, scope string, ttl, wait time.Duration, key string,
+) (*Lease, error) {
+	key = strings.TrimSpace(key)
+	// The error of net/http for an invalid header can quote the key.
+	if regexp.MustCompile(`[^ -~]`).MatchString(key) {
+		return nil, errors.New("key must be one line of printable ASCII")
+	}
 	secret := make([]byte, 16)
 	if _, err := rand.Read(secret); err != nil {
 		return nil, err
@@ -68,6 +87,7 @@ func Acquire(ctx context.Context, proxy, scope string, ttl, wait time.Duration) 
 	l := &Lease{
 		proxy: strings.TrimSuffix(proxy, "/"),
 		scope: scope,
+		key:   key,
 		ttl:   ttl,
 		id:    hex.EncodeToString(secret),
 	}
@@ -117,15 +137,31 @@ func (l *Lease) NewRequest(method, path string, body io.Reader) (*http.Request, 
 	}
 	req.Header.Set("Fencing-Token", l.token)
 	req.Header.Set("Fencing-Token-Scope", url.PathEscape(l.scope))
+	if !strings.Contains(l.token, "~") { // a token with a seal needs no key
+		l.addKey(req)
+	}
 	return req, nil
 }
 
 // Do sends a request from NewRequest, and returns its response, even a redirect. The caller must
 // close the response's body. After an error, the API may or may not have received the request.
 //
-// Do waits while the proxy restarts. For that, a request with a body needs GetBody, which
-// NewRequest sets for a *bytes.Buffer, *bytes.Reader or *strings.Reader.
+// Do waits while the proxy restarts. For that, a body must be a regular *os.File, a *bytes.Buffer,
+// a *bytes.Reader or a *strings.Reader, or the request needs GetBody. A file is sent from its
+// current offset, and is closed after the last attempt.
+//
+// Warning: a pipe or any other reader, even a gzip.Reader or bufio.Reader of a file, is sent only
+// once, and chunked unless you set ContentLength. Some APIs, such as Django on gunicorn, read a
+// chunked body as empty, and still respond with 200.
 func (l *Lease) Do(req *http.Request) (*http.Response, error) {
+	if file, ok := req.Body.(fs.File); ok && isMeasurable(file) {
+		shared := &sharedFile{file: file, users: 1}
+		defer shared.release()
+		req = req.Clone(req.Context())
+		if err := shared.setAsBody(req); err != nil {
+			return nil, err
+		}
+	}
 	canResend := req.Body == nil || req.Body == http.NoBody || req.GetBody != nil
 	for {
 		resp, err := l.send(req)
@@ -237,9 +273,12 @@ func (l *Lease) readGrant(status int, body []byte) error {
 func (l *Lease) renew() {
 	for l.Err() == nil {
 		sent := time.Now()
-		status, _, err := l.call(l.ctx, http.MethodPost, "/"+l.id+"/renew", nil, l.ttl/4)
+		status, body, err := l.call(l.ctx, http.MethodPost, "/"+l.id+"/renew", nil, l.ttl/4)
+		ttl, hasTTL := ttlOf(body)
 		switch {
-		case err == nil && status == http.StatusOK:
+		case err == nil && status == http.StatusOK && hasTTL:
+			// After a crash of the proxy, this can be less than the requested TTL.
+			l.ttl = ttl
 			l.extendFrom(sent)
 			return
 		case err == nil && status == http.StatusGone:
@@ -248,6 +287,15 @@ func (l *Lease) renew() {
 			sleep(l.ctx, retryPause)
 		}
 	}
+}
+
+func ttlOf(body []byte) (ttl time.Duration, ok bool) {
+	var renewal struct{ TTL string }
+	if err := json.Unmarshal(body, &renewal); err != nil {
+		return 0, false
+	}
+	ttl, err := time.ParseDuration(renewal.TTL)
+	return ttl, err == nil
 }
 
 func (l *Lease) keepRenewing() {
@@ -259,7 +307,12 @@ func (l *Lease) keepRenewing() {
 // watchDeadline makes sure that Err is called at the deadline, which cancels the context.
 func (l *Lease) watchDeadline() {
 	for l.Err() == nil {
-		sleep(l.ctx, l.remaining())
+		// A renewal with a shorter TTL can make the deadline earlier.
+		pause := l.remaining()
+		if pause > deadlineCheckInterval {
+			pause = deadlineCheckInterval
+		}
+		sleep(l.ctx, pause)
 	}
 }
 
@@ -304,6 +357,7 @@ func (l *Lease) call(
 		return 0, nil, err
 	}
 	req.Header.Set("Content-Type", "application/json")
+	l.addKey(req)
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return 0, nil, err
@@ -317,6 +371,12 @@ func (l *Lease) call(
 	return status, body, err
 }
 
+func (l *Lease) addKey(req *http.Request) {
+	if l.key != "" {
+		req.Header.Set("Fencing-Key", l.key)
+	}
+}
+
 // sleep reports whether d has passed before ctx was done.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
@@ -327,6 +387,76 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// Files as request bodies. By itself, net/http sends them chunked, and only once.
+
+// isMeasurable reports whether fileContent can find the length of file in little memory.
+func isMeasurable(file fs.File) bool {
+	info, err := file.Stat()
+	_, isPlain := file.(*os.File)
+	return err == nil && info.Mode().IsRegular() && (isPlain || info.Size() <= maxBytesInMemory)
+}
+
+// fileContent returns the rest of file. Its length stays the same if the file grows.
+func fileContent(file fs.File) (*io.SectionReader, error) {
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if plain, ok := file.(*os.File); ok {
+		start, err := plain.Seek(0, io.SeekCurrent)
+		if length := info.Size() - start; err == nil && length > maxBytesInMemory {
+			return io.NewSectionReader(plain, start, length), nil
+		}
+	}
+	// A small size proves nothing: files in /proc report 0, and those in /sys one page.
+	content, err := io.ReadAll(file)
+	return io.NewSectionReader(bytes.NewReader(content), 0, int64(len(content))), err
+}
+
+// A sharedFile is closed when Do and all attempts have released it. Do alone cannot close it,
+// because the transport continues to send a body after an early response.
+type sharedFile struct {
+	file  fs.File
+	users int32
+}
+
+func (s *sharedFile) setAsBody(req *http.Request) error {
+	content, err := fileContent(s.file)
+	if err != nil {
+		return err
+	}
+	if req.ContentLength == 0 {
+		req.ContentLength = content.Size()
+	}
+	req.GetBody = func() (io.ReadCloser, error) {
+		if req.ContentLength == 0 {
+			return http.NoBody, nil // any other empty body would be chunked
+		}
+		atomic.AddInt32(&s.users, 1)
+		return &attemptBody{Reader: io.NewSectionReader(content, 0, content.Size()), shared: s}, nil
+	}
+	req.Body, err = req.GetBody()
+	return err
+}
+
+func (s *sharedFile) release() {
+	if atomic.AddInt32(&s.users, -1) == 0 {
+		s.file.Close()
+	}
+}
+
+// An attemptBody reads a sharedFile for one attempt.
+type attemptBody struct {
+	io.Reader
+	shared *sharedFile
+	once   sync.Once
+}
+
+func (b *attemptBody) Close() error {
+	b.once.Do(b.shared.release)
+	return nil
 }
 
 // The example: lease a scope, write three times, and release the lease.

@@ -3,16 +3,24 @@
 Copy this file and import Lease, or run the example with: python3 worker.py
 """
 
+import codecs
 import http.client
+import io
+import itertools
 import json
+import os
+import re
 import secrets
 import signal
 import socket
 import ssl
+import stat
 import sys
+import tempfile
 import threading
 import time
-from contextlib import closing, suppress
+import warnings
+from contextlib import ExitStack, closing, suppress
 from typing import NamedTuple
 from urllib.parse import quote, urlsplit
 
@@ -21,6 +29,9 @@ RETRY_PAUSE = 0.5
 RELEASE_TIMEOUT = 3
 # A grant waits for older writes, so keep this above the proxy's fence.takeoverTimeout.
 GRANT_TIMEOUT = 80
+DEADLINE_CHECK_INTERVAL = 1
+MAX_BYTES_IN_MEMORY = 1 << 20
+BLOCK_SIZE = 8192
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 
 
@@ -39,9 +50,10 @@ class Lease:
 
     Entering waits up to `wait` for another holder, or for a proxy that is down.
     The event `lost` is set as soon as the lease ends. All times are in seconds.
+    `key` is this worker's key, if the proxy has `clients`.
     """
 
-    def __init__(self, proxy, scope, *, ttl=15, wait=0):
+    def __init__(self, proxy, scope, *, ttl=15, wait=0, key=None):
         self._proxy = urlsplit(proxy.rstrip("/"))
         if self._proxy.scheme not in ("http", "https"):
             raise ValueError("proxy must be an http or https URL")
@@ -49,9 +61,10 @@ class Lease:
         self.lost = threading.Event()
         self._ttl = ttl
         self._wait = wait
+        self._key_header = _key_header(key)
         # Until the grant, the request's retrySecret stands in for the lease's id.
         self._id = secrets.token_hex(16)
-        self._token = None
+        self._token = ""
         self._deadline = 0
         self._reason = None
         self._sockets = set()
@@ -82,19 +95,33 @@ class Lease:
     def request(self, method, path, body=None, headers=None, timeout=60):
         """Send a request with the token, and return its Response, even a redirect.
 
-        The request waits while the proxy restarts. `body` is bytes, text, or a file,
-        which is sent only once. After LeaseError or one of NETWORK_ERRORS, the API
-        may or may not have received the request.
+        The request waits while the proxy restarts. After LeaseError or one of
+        NETWORK_ERRORS, the API may or may not have received the request.
+        The whole response is held in memory.
+
+        `body` is bytes, text, or an open file, which is sent from its current position.
+
+        Warning: a pipe or another stream is sent only once, and chunked unless you give
+        its Content-Length. Some APIs, such as Django on gunicorn, read a chunked body
+        as empty, and still respond with 200.
         """
         headers = {
             **(headers or {}),
             "Fencing-Token": self._token,
             "Fencing-Token-Scope": quote(self.scope),
         }
+        if "~" not in self._token:  # a token with a seal needs no key
+            headers.update(self._key_header)
         path = self._proxy.path + path
         if isinstance(body, str):
             body = body.encode()  # http.client would use Latin-1
-        can_resend = body is None or isinstance(body, (bytes, bytearray))
+        with ExitStack() as cleanup:
+            if hasattr(body, "read"):
+                body = _file_body(body, headers, cleanup)
+            return self._send_until_forwarded(method, path, body, headers, timeout)
+
+    def _send_until_forwarded(self, method, path, body, headers, timeout):
+        can_resend = body is None or isinstance(body, (bytes, bytearray, _FileRange))
         while True:
             response = self._send(method, path, body, headers, timeout)
             if response.headers["Fencing-Result"] in ("stale", "superseded"):
@@ -159,15 +186,18 @@ class Lease:
         """Try until a renewal succeeds. Raise LeaseError if the lease is lost first."""
         while True:
             sent = time.monotonic()
-            try:
-                status = self._call("POST", f"/{self._id}/renew", self._ttl / 4).status
-            except NETWORK_ERRORS:
-                status = None
-            if status == 410:
-                self._lose("the proxy has ended it")
+            ttl = None
+            with suppress(*NETWORK_ERRORS):
+                response = self._call("POST", f"/{self._id}/renew", self._ttl / 4)
+                if response.status == 200:
+                    ttl = _ttl_of(response)
+                elif response.status == 410:
+                    self._lose("the proxy has ended it")
             self.check()
-            if status == 200:
-                self._deadline = sent + self._ttl
+            if ttl is not None:
+                # After a crash of the proxy, this can be less than the requested TTL.
+                self._ttl = ttl
+                self._deadline = sent + ttl
                 return
             self.lost.wait(RETRY_PAUSE)
 
@@ -178,7 +208,8 @@ class Lease:
 
     def _watch_deadline(self):
         with suppress(LeaseError):
-            while not self.lost.wait(self._remaining()):
+            # A renewal with a shorter TTL can make the deadline earlier.
+            while not self.lost.wait(min(self._remaining(), DEADLINE_CHECK_INTERVAL)):
                 self.check()
 
     def _remaining(self):
@@ -208,7 +239,7 @@ class Lease:
         """Call the lease API. Raise one of NETWORK_ERRORS if a retry may succeed."""
         path = self._proxy.path + LEASES + path
         body = json.dumps(terms or {})
-        headers = {"Content-Type": "application/json"}
+        headers = {"Content-Type": "application/json", **self._key_header}
         with closing(_connect(self._proxy, timeout)) as connection:
             response = _exchange(connection, method, path, body, headers)
         if response.status >= 500 or response.status in (408, 429):
@@ -236,6 +267,131 @@ def _exchange(connection, method, path, body, headers):
 
 def _describe(response):
     return f"{response.status} {response.body.decode(errors='replace').strip()}"
+
+
+def _ttl_of(response):
+    match = re.search(rb'"ttl":\s*"(\d+)(ms|s|m|h)"', response.body)
+    if not match:
+        raise http.client.HTTPException("the response lacks a TTL")
+    return int(match[1]) * {b"ms": 0.001, b"s": 1, b"m": 60, b"h": 3600}[match[2]]
+
+
+def _key_header(key):
+    if key is None:
+        return {}
+    # The error of http.client for an invalid header would quote the key.
+    if not re.fullmatch("[ -~]+", key.strip()):
+        raise ValueError("key must be one line of printable ASCII")
+    return {"Fencing-Key": key.strip()}
+
+
+# Files as request bodies. By itself, http.client sends them chunked, and text as Latin-1.
+
+
+class _FileRange:
+    """`length` bytes of a binary file. Each iteration begins at `start` again."""
+
+    def __init__(self, file, start, length):
+        self.file = file
+        self.start = start
+        self.length = length
+
+    def __iter__(self):
+        self.file.seek(self.start)
+        rest = self.length
+        while rest > 0:
+            block = self.file.read(min(rest, BLOCK_SIZE))
+            if not block:
+                raise OSError(f"the file has ended {rest} bytes before its Content-Length")
+            rest -= len(block)
+            yield block
+
+
+def _file_body(file, headers, cleanup):
+    """Return a _FileRange and add its length to `headers`, or return a stream's blocks."""
+    given = {name.lower(): value for name, value in headers.items()}
+    if _is_stream(file) or "transfer-encoding" in given:
+        return _read_blocks(file)
+    body = _large_plain_range(file) or _copy(_read_blocks(file), cleanup)
+    if not isinstance(body, _FileRange):
+        return body
+    if "content-length" not in given:
+        headers["Content-Length"] = str(body.length)
+    elif _is_plain(file):
+        body.length = int(given["content-length"])  # the file may have grown since
+    elif body.length != int(given["content-length"]):
+        raise ValueError(f"Content-Length is wrong: the file yields {body.length} bytes")
+    return body
+
+
+def _is_stream(file):
+    # The descriptor comes first, because gzip calls even a pipe seekable.
+    with suppress(AttributeError, OSError):
+        if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
+            return True
+    with suppress(AttributeError):
+        return not file.seekable()
+    return True
+
+
+def _is_plain(file):
+    """Whether the file yields its bytes as they are stored, unlike text or gzip."""
+    if type(file).__module__ == "tempfile":
+        return "b" in file.mode
+    if type(file) in (io.BufferedReader, io.BufferedRandom):
+        file = file.raw
+    return type(file) in (io.FileIO, io.BytesIO)
+
+
+def _large_plain_range(file):
+    """Return the rest of a large plain file, or None for any other file."""
+    if not _is_plain(file):
+        return None
+    start = file.tell()
+    with suppress(OSError):  # many files in /proc refuse this
+        file.seek(0, os.SEEK_END)
+    length = file.tell() - start
+    file.seek(start)
+    # A small size proves nothing: files in /proc report 0, and those in /sys one page.
+    return _FileRange(file, start, length) if length > MAX_BYTES_IN_MEMORY else None
+
+
+def _copy(blocks, cleanup):
+    """Copy the blocks to memory, or to a temporary file if they are too large for that."""
+    head = bytearray()
+    for block in blocks:
+        head += block
+        if len(head) > MAX_BYTES_IN_MEMORY:
+            return _copy_to_disk(itertools.chain([head], blocks), cleanup)
+    return _FileRange(io.BytesIO(head), 0, len(head))
+
+
+def _copy_to_disk(blocks, cleanup):
+    try:
+        copy = cleanup.enter_context(tempfile.TemporaryFile())
+    except OSError as error:
+        warnings.warn(f"the file is sent as a stream, because it cannot be copied: {error}")
+        return blocks
+    copy.writelines(blocks)
+    return _FileRange(copy, 0, copy.tell())
+
+
+def _read_blocks(file):
+    """Yield the rest of the file as bytes. Text keeps the file's encoding."""
+    block = file.read(BLOCK_SIZE)
+    encoder = _encoder_of(file) if isinstance(block, str) else None
+    while block:
+        yield encoder.encode(block) if encoder else block
+        block = file.read(BLOCK_SIZE)
+    if encoder:
+        yield encoder.encode("", final=True)
+
+
+def _encoder_of(file):
+    codec = codecs.lookup(getattr(file, "encoding", None) or "utf-8")
+    if codec.name == "utf-8-sig":  # would add a byte order mark, even if the file has none
+        codec = codecs.lookup("utf-8")
+    return codec.incrementalencoder(getattr(file, "errors", None) or "strict")
 
 
 # The example: lease a scope, write three times, and release the lease.

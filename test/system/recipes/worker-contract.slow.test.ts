@@ -1,12 +1,12 @@
 /** The contract of "Writing a worker" in docs/workers/leases.md, for each worker that we ship. */
 import assert from 'node:assert/strict'
-import type { ServerResponse } from 'node:http'
-import { describe, test, type TestContext } from 'node:test'
+import { writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { describe, test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { FencingClient } from '../../../src/client/client.ts'
-import { freePort } from '../../support/free-port.ts'
+import type { Config } from '../../../src/config/config.ts'
 import {
-  request,
   startProxy,
   startUpstream,
   temporaryFolder,
@@ -17,109 +17,34 @@ import { skipReason } from '../../support/needs.ts'
 import { pause } from '../../support/pause.ts'
 import { isInstalled } from './recipe.ts'
 import { ends, fails, startScript, succeeds, waitFor, type Script } from './script.ts'
+import {
+  LEASES,
+  LONG_TTL_S,
+  SHORT_TTL_S,
+  STOPPING,
+  bodiesOf,
+  close,
+  grantFor,
+  hang,
+  inTurn,
+  prepareTls,
+  reset,
+  scope,
+  startRestartable,
+  startStandIn,
+  status,
+  type Case,
+  type Cases,
+  type Respond,
+} from './worker-fixtures.ts'
+import { GO_UPLOADS, JAVA_UPLOADS, PYTHON_UPLOADS } from './worker-uploads.ts'
 import { WORKERS } from './workers.ts'
 
-const scope = '/jobs/17'
-const LEASES = '/_fencing/leases'
 const STEPS = ['step 1', 'step 2', 'step 3']
-const STOPPING = { 'Fencing-Stopping': 'true' }
-
-/** For the cases that wait for a renewal or an expiry. In all others, neither is ever due. */
-const SHORT_TTL_S = 9
-const LONG_TTL_S = 600
+const KEY = '0123456789abcdef0123456789abcdef'
 
 /** How late a busy machine may run a worker's timer. */
 const MARGIN_MS = 10_000
-
-/** Long enough for a worker to find the port closed. No case fails if a worker is slower. */
-const DOWNTIME_MS = 1_500
-
-type Start = (port: number, env?: { METHOD?: string; TTL?: string }) => Script
-type Case = (t: TestContext, start: Start) => Promise<void>
-
-/** `count` is 1 for the first request of its kind. */
-type Respond = (res: ServerResponse, count: number) => unknown
-
-const bodiesOf = (requests: readonly Seen[]) => requests.map(({ body }) => body)
-const hang: Respond = () => undefined
-
-/** A real proxy that can be stopped, and started again on its port. The API holds `step 1`. */
-async function startRestartable(t: TestContext) {
-  const { url, seen } = await startUpstream(t, ({ res, body }) => {
-    if (body !== 'step 1') res.end()
-  })
-  const folder = await temporaryFolder(t)
-  const port = await freePort()
-  const settings = {
-    leases: {},
-    listen: { host: '127.0.0.1', port },
-    upstream: { responseTimeoutMs: 60_000 },
-    shutdownTimeoutMs: 60_000,
-  }
-  let proxy = await startProxy(t, url, settings, {}, folder)
-  return {
-    port,
-    seen,
-    stop: () => proxy.close(),
-    async startAgain() {
-      await delay(DOWNTIME_MS)
-      proxy = await startProxy(t, url, settings, {}, folder)
-    },
-    async isHeld() {
-      return (await request(port, { path: `${LEASES}?scope=${scope}` })).status === 200
-    },
-    async hasStandby() {
-      const { body } = await request(proxy.adminPort, { path: '/scopes' })
-      return /"waiting":1/.test(body)
-    },
-  }
-}
-
-/** Stands in for a proxy and its gateway, to cause what a real one does only by chance. */
-async function startStandIn(t: TestContext, work: Respond, ttlS = LONG_TTL_S) {
-  const grant = JSON.stringify({
-    lease: 'id',
-    token: '7~seal',
-    number: '7',
-    scope,
-    ttl: `${ttlS}s`,
-  })
-  const respond: Record<Kind, Respond> = {
-    work,
-    acquire: (res) => res.writeHead(201).end(grant),
-    renew: (res) => res.end(grant),
-    release: (res) => res.writeHead(204).end(),
-    other: (res) => res.writeHead(404).end(),
-  }
-  const seen: Record<Kind, Seen[]> = { work: [], acquire: [], renew: [], release: [], other: [] }
-  const { port, server } = await startUpstream(t, (received) => {
-    const kind = kindOf(received)
-    respond[kind](received.res, seen[kind].push(received))
-  })
-  // On a busy machine, the idle timeout could close a connection that has an unread request.
-  server.keepAliveTimeout = 0
-  return { port, respond, seen }
-}
-
-type Kind = 'work' | 'acquire' | 'renew' | 'release' | 'other'
-
-function kindOf({ method, url }: Seen): Kind {
-  if (!url.startsWith(LEASES)) return method === 'OPTIONS' ? 'other' : 'work'
-  if (method === 'POST') return url === LEASES ? 'acquire' : 'renew'
-  return method === 'DELETE' ? 'release' : 'other'
-}
-
-/** Responds with each of `first` in turn, and from then on with `then`. */
-function inTurn(first: readonly Respond[], then: Respond): Respond {
-  return (res, count) => (first[count - 1] ?? then)(res, count)
-}
-
-function status(code: number, headers: Record<string, string> = {}): Respond {
-  return (res) => res.writeHead(code, headers).end()
-}
-
-const reset: Respond = (res) => res.socket?.resetAndDestroy()
-const close: Respond = (res) => res.socket?.end()
 
 /** The second request fails, because some libraries repeat only on a connection that they reuse. */
 function sendsOnce(METHOD: string, failure: Respond): Case {
@@ -145,7 +70,51 @@ function learnsOfLoss(work: Respond, renewal: Respond): Case {
   }
 }
 
-const CONTRACT: Readonly<Record<string, Case>> = {
+async function assertSurvivesRestart(
+  proxy: Awaited<ReturnType<typeof startRestartable>>,
+  worker: Script,
+): Promise<void> {
+  await waitFor('its first write', () => proxy.seen.length > 0, { worker })
+  // The pause keeps the next write from the instant of closing, when it could be reset.
+  await pause(worker.child, 'group')
+  const stopping = proxy.stop()
+  proxy.seen[0]?.res.end()
+  await stopping
+  worker.signal('SIGCONT')
+  await proxy.startAgain()
+  await succeeds(worker)
+  assert.deepEqual(bodiesOf(proxy.seen), STEPS)
+}
+
+function sendsKey(legacy: Config['legacy']): Case {
+  return async (t, start) => {
+    const keyFile = path.join(await temporaryFolder(t), 'key')
+    await writeFile(keyFile, KEY)
+    const { url, seen } = await startUpstream(t)
+    const clients = [{ name: 'jobs', keyFile, scopes: ['/jobs'] }]
+    const { port } = await startProxy(t, url, { leases: {}, clients, legacy })
+    // A key that is read from a file ends with a newline.
+    await succeeds(start(port, { FENCING_KEY: `${KEY}\n` }))
+    assert.deepEqual(bodiesOf(seen), STEPS)
+  }
+}
+
+const CONTRACT: Cases = {
+  async 'takes a shorter TTL from the response to a renewal'(t, start) {
+    const ttlS = 30
+    const { port, seen, respond } = await startStandIn(t, hang, ttlS)
+    const worker = start(port, { TTL: `${ttlS}` })
+    await waitFor('its first write', () => seen.work.length > 0, { worker })
+    respond.renew = (res) => {
+      respond.renew = hang
+      res.end(grantFor('1500ms'))
+    }
+    await waitFor('its renewal', () => respond.renew === hang, { worker })
+    // The earlier deadline is still two thirds of the first TTL away.
+    await until(() => seen.release.length > 0, 'the work ends', 1_500 + MARGIN_MS)
+    await fails(worker, /lost|canceled/)
+  },
+
   'learns of the loss by the deadline while a request hangs': learnsOfLoss(hang, hang),
   'learns of the loss by the deadline while a response stalls': learnsOfLoss(
     (res) => res.write('part'),
@@ -178,18 +147,24 @@ const CONTRACT: Readonly<Record<string, Case>> = {
 
   async 'survives a restart'(t, start) {
     const proxy = await startRestartable(t)
-    const worker = start(proxy.port)
-    await waitFor('its first write', () => proxy.seen.length > 0, { worker })
-    // The pause keeps the next write from the instant of closing, when it could be reset.
-    await pause(worker.child, 'group')
-    const stopping = proxy.stop()
-    proxy.seen[0]?.res.end()
-    await stopping
-    worker.signal('SIGCONT')
-    await proxy.startAgain()
-    await succeeds(worker)
-    assert.deepEqual(bodiesOf(proxy.seen), STEPS)
+    await assertSurvivesRestart(proxy, start(proxy.port))
     assert.equal(await proxy.isHeld(), false)
+  },
+
+  async 'survives a restart with TLS'(t, start) {
+    const { tls, variablesFor } = await prepareTls(t)
+    const proxy = await startRestartable(t, { tls })
+    await assertSurvivesRestart(proxy, start(proxy.port, variablesFor(proxy.port)))
+  },
+
+  'sends its key to a proxy with clients': sendsKey([]),
+  'sends its key with a token that has no seal': sendsKey(['bare-tokens']),
+
+  async 'refuses a key of two lines, and does not quote it'(t, start) {
+    const { port } = await startStandIn(t, status(200))
+    const worker = start(port, { FENCING_KEY: `${KEY}\n${KEY}` })
+    await fails(worker, /key/i)
+    assert.ok(!worker.output.includes(KEY), worker.output)
   },
 
   async 'keeps waiting as a standby through a restart'(t, start) {
@@ -257,6 +232,39 @@ const CONTRACT: Readonly<Record<string, Case>> = {
   },
 }
 
+const JAVA_SHUTDOWN: Cases = {
+  async 'holds its lease at SIGTERM until the work has ended'(t, start) {
+    const { port, seen } = await startStandIn(t, inTurn([hang], status(200)))
+    const worker = start(port, { END: 'clean up' })
+    await waitFor('its first write', () => seen.work.length > 0, { worker })
+    worker.child.kill('SIGTERM')
+    await ends(worker)
+    assert.equal(seen.work.at(-1)?.method, 'DELETE')
+    assert.equal(seen.release.length, 1)
+  },
+
+  async 'releases its lease if the work calls System.exit'(t, start) {
+    const { port, seen } = await startStandIn(t, status(200))
+    assert.equal(await ends(start(port, { END: 'exit' })), 3)
+    assert.equal(seen.release.length, 1)
+  },
+
+  async 'continues a release that SIGTERM interrupts'(t, start) {
+    const { port, seen, respond } = await startStandIn(t, status(200))
+    const worker = start(port)
+    respond.release = inTurn([() => worker.child.kill('SIGTERM')], respond.release)
+    await ends(worker)
+    assert.equal(seen.release.length, 2)
+  },
+}
+
+/** Further cases, by the worker's name. */
+const OWN_CASES: Readonly<Record<string, Cases>> = {
+  Python: PYTHON_UPLOADS,
+  Go: GO_UPLOADS,
+  Java: { ...JAVA_UPLOADS, ...JAVA_SHUTDOWN },
+}
+
 function secretOf({ body }: Seen): string {
   return (JSON.parse(body) as { retrySecret?: string }).retrySecret ?? assert.fail('no retrySecret')
 }
@@ -267,12 +275,18 @@ describe('the contract of a worker', { timeout: 900_000 }, () => {
     test(worker.name, { skip, concurrency: 7 }, async (parent) => {
       const folder = await temporaryFolder(parent)
       const command = await worker.build(folder)
-      const cases = Object.entries(CONTRACT).map(([name, check]) =>
-        parent.test(name, (t) =>
-          check(t, (port, { METHOD = 'PUT', TTL = `${LONG_TTL_S}` } = {}) =>
-            startScript(t, command, folder, { PROXY: `http://127.0.0.1:${port}`, METHOD, TTL }),
+      const cases = Object.entries({ ...CONTRACT, ...OWN_CASES[worker.name] }).map(
+        ([name, check]) =>
+          parent.test(name, (t) =>
+            check(t, (port, variables) =>
+              startScript(t, command, folder, {
+                PROXY: `http://127.0.0.1:${port}`,
+                METHOD: 'PUT',
+                TTL: `${LONG_TTL_S}`,
+                ...variables,
+              }),
+            ),
           ),
-        ),
       )
       await Promise.all(cases)
     })

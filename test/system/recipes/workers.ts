@@ -1,9 +1,9 @@
 /**
  * Builds the example of each worker that we ship, so that a test can start it cheaply. Only the
- * example's values are changed: it reads the variables PROXY, METHOD and TTL (in seconds).
+ * example is changed: it reads `Variables`, and some of them replace its work with one in jobs/.
  */
 import { execFile } from 'node:child_process'
-import { writeFile } from 'node:fs/promises'
+import { cp, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { layOutClient } from '../../../deploy/release/packages.ts'
@@ -18,6 +18,23 @@ export interface Worker {
   build(folder: string): Promise<readonly string[]>
 }
 
+export interface Variables {
+  readonly PROXY?: string
+  readonly METHOD?: string
+  /** In seconds. */
+  readonly TTL?: string
+  readonly FENCING_KEY?: string
+  /** Python, Go and Java upload this file, and print the response's status and body. */
+  readonly FILE?: string
+  /** How Python and Go open the file. Default: as a plain binary file. */
+  readonly OPEN?: string
+  /** The caller's own Content-Length, in Python and Go. */
+  readonly LENGTH?: string
+  /** What Java's work does last, even after an exception. */
+  readonly END?: 'exit' | 'clean up'
+}
+
+const JOBS = 'test/system/recipes/jobs'
 const PROXY = 'http://127.0.0.1:8080'
 
 export const WORKERS: readonly Worker[] = [
@@ -26,7 +43,7 @@ export const WORKERS: readonly Worker[] = [
     needs: 'node',
     async build(folder) {
       const { text } = recipeOn('src/client/README.md', 'lease-js', [
-        [`'${PROXY}'`, 'process.env.PROXY'],
+        [`'${PROXY}'`, 'process.env.PROXY, { key: process.env.FENCING_KEY }'],
         ["'15s'", "process.env.TTL + 's'"],
         ["'PUT'", 'process.env.METHOD'],
         ['body: ', "body: process.env.METHOD === 'GET' ? null : "],
@@ -54,12 +71,15 @@ export const WORKERS: readonly Worker[] = [
     needs: 'python3',
     async build(folder) {
       const text = recipeFile('leases/worker.py', [
-        ['import json', 'import json, os'],
+        ['import json', 'import json, upload'],
+        ['wait=60', 'wait=60, key=os.environ.get("FENCING_KEY")'],
+        ['  work(lease)', '  (upload.upload if "FILE" in os.environ else work)(lease)'],
         [`"${PROXY}"`, 'os.environ["PROXY"]'],
         ['TTL = 15', 'TTL = int(os.environ["TTL"])'],
         ['"PUT"', 'os.environ["METHOD"]'],
       ])
       await writeFile(path.join(folder, 'worker.py'), text)
+      await cp(JOBS, folder, { recursive: true })
       return ['python3', 'worker.py']
     },
   },
@@ -68,7 +88,14 @@ export const WORKERS: readonly Worker[] = [
     needs: 'go',
     async build(folder) {
       const text = recipeFile('leases/worker.go', [
-        [`"${PROXY}"`, 'os.Getenv("PROXY")'],
+        [
+          `Acquire(ctx, "${PROXY}", scope, ttl, wait)`,
+          'AcquireWithKey(ctx, os.Getenv("PROXY"), scope, ttl, wait, os.Getenv("FENCING_KEY"))',
+        ],
+        [
+          'return work(lease)',
+          'if os.Getenv("FILE") != "" { return upload(lease) }; return work(lease)',
+        ],
         [
           'const ttl, wait = 15 * time.Second,',
           'ttl, _ := time.ParseDuration(os.Getenv("TTL") + "s"); const wait =',
@@ -76,7 +103,8 @@ export const WORKERS: readonly Worker[] = [
         ['http.MethodPut', 'os.Getenv("METHOD")'],
       ])
       await writeFile(path.join(folder, 'worker.go'), text)
-      await compile(folder, 'go', ['build', 'worker.go'])
+      await cp(JOBS, folder, { recursive: true })
+      await compile(folder, 'go', ['build', 'worker.go', 'upload.go'])
       return ['./worker']
     },
   },
@@ -87,12 +115,17 @@ export const WORKERS: readonly Worker[] = [
       const text = recipeFile('leases/Worker.java', [
         [`"${PROXY}"`, 'System.getenv("PROXY")'],
         ['ofSeconds(15)', 'ofSeconds(Long.parseLong(System.getenv("TTL")))'],
+        ['TTL, WAIT)', 'TTL, WAIT, System.getenv("FENCING_KEY"))'],
+        ['work(lease);', 'Job.run(lease);'],
         ['.PUT(body)', '.method(System.getenv("METHOD"), body)'],
       ])
       await writeFile(path.join(folder, 'Worker.java'), text)
-      await compile(folder, 'javac', ['--release', '11', '-Xlint', '-Werror', 'Worker.java'])
+      await cp(JOBS, folder, { recursive: true })
+      const flags = ['--release', '11', '-Xlint:all,-auxiliaryclass', '-Werror']
+      await compile(folder, 'javac', [...flags, 'Worker.java', 'Job.java'])
       // Without the optimizing compiler, a start takes less CPU time.
-      return ['java', '-XX:TieredStopAtLevel=1', 'Worker']
+      // Without a limit, the heap would depend on the machine's memory.
+      return ['java', '-XX:TieredStopAtLevel=1', '-Xmx64m', 'Worker']
     },
   },
 ]

@@ -1,0 +1,49 @@
+// Uploads a file under the Lease of worker.go. workers.ts describes the variables.
+package main
+
+import (
+	"compress/gzip"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strconv"
+	"time"
+)
+
+func upload(lease *Lease) error {
+	file := must(os.Open(os.Getenv("FILE")))
+	var body io.Reader = file
+	switch os.Getenv("OPEN") {
+	case "offset":
+		must(fmt.Fscanln(file, new(string)))
+	case "gzip":
+		body = must(gzip.NewReader(file))
+	}
+	req := must(lease.NewRequest(http.MethodPut, "/jobs/17/state", body))
+	if length, ok := os.LookupEnv("LENGTH"); ok {
+		req.ContentLength = must(strconv.ParseInt(length, 10, 64))
+	}
+	resp, err := lease.Do(req)
+	if err != nil {
+		return err
+	}
+	fmt.Println(resp.StatusCode, string(must(io.ReadAll(resp.Body))))
+	// The program does not end unless the worker closes the file.
+	for body == file && isOpen(file) {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return nil
+}
+
+func isOpen(file *os.File) bool {
+	_, err := file.Stat()
+	return err == nil
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}

@@ -1,0 +1,294 @@
+/** The part of a worker's contract that concerns files, for the workers in Python, Go and Java. */
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { appendFileSync, readFileSync, renameSync, truncateSync, writeFileSync } from 'node:fs'
+import http, { type RequestListener } from 'node:http'
+import https from 'node:https'
+import path from 'node:path'
+import type { TestContext } from 'node:test'
+import { gzipSync } from 'node:zlib'
+import { freePort } from '../../support/free-port.ts'
+import { listenOn, request, startProxy, temporaryFolder } from '../../support/harness.ts'
+import { lacking } from '../../support/needs.ts'
+import { startDaemon } from '../daemon.ts'
+import { fails, startScript, succeeds } from './script.ts'
+import {
+  LEASES,
+  LONG_TTL_S,
+  STOPPING,
+  grantFor,
+  inTurn,
+  prepareTls,
+  startStandIn,
+  status,
+  type Case,
+  type Cases,
+  type Respond,
+} from './worker-fixtures.ts'
+import type { Variables } from './workers.ts'
+
+const GUNICORN = '/usr/bin/gunicorn'
+const DJANGO = '/usr/lib/python3/dist-packages/django'
+
+const numberedLines = (count: number) =>
+  Array.from({ length: count }, (_, line) => `${line} é€\n`).join('')
+
+/** Below and above the 1 MiB that a worker reads into memory. */
+const SMALL = numberedLines(500)
+const LARGE = numberedLines(100_000)
+
+/** More than the buffers of a connection can hold. */
+const UNBUFFERED_BYTES = 64_000_000
+
+type Content = string | Buffer
+
+/** Creates what a worker uploads, and resolves to its path. */
+type Source = (t: TestContext) => Promise<string>
+
+function file(content: Content): Source {
+  return async (t) => {
+    const name = path.join(await temporaryFolder(t), 'upload')
+    writeFileSync(name, content)
+    return name
+  }
+}
+
+function pipe(content: Content): Source {
+  return async (t) => {
+    const name = await file(content)(t)
+    execFileSync('mkfifo', [`${name}.pipe`])
+    startScript(t, ['cp', name, `${name}.pipe`], '/')
+    return `${name}.pipe`
+  }
+}
+
+async function sparseFile(t: TestContext, bytes: number): Promise<string> {
+  const name = await file('')(t)
+  truncateSync(name, bytes)
+  return name
+}
+
+/** A stand-in that calls `meanwhile` at the first write, and refuses it as a stopping proxy does. */
+function startRefusingOnce(t: TestContext, meanwhile?: () => void) {
+  const refuse: Respond = (res) => {
+    meanwhile?.()
+    res.writeHead(503, STOPPING).end()
+  }
+  return startStandIn(t, inTurn([refuse], status(200)))
+}
+
+/** A stand-in that calls `onWrite` before it reads the body. Resolves to its port. */
+function startUnbuffered(
+  t: TestContext,
+  onWrite: RequestListener,
+  server: http.Server = http.createServer(),
+): Promise<number> {
+  server.keepAliveTimeout = 0
+  server.on('request', (req, res) => {
+    if (req.method === 'PUT') onWrite(req, res)
+    else res.writeHead(req.url === LEASES ? 201 : 200).end(grantFor(`${LONG_TTL_S}s`))
+  })
+  t.after(() => {
+    server.closeAllConnections()
+    server.close()
+  })
+  return listenOn(server)
+}
+
+const respondWithLength: RequestListener = (req, res) => {
+  let bytes = 0
+  req.on('data', (chunk: Buffer) => (bytes += chunk.length))
+  req.on('end', () => res.end(`${bytes} of ${req.headers['content-length'] ?? 'chunked'}`))
+}
+
+function assertContent(body: string, expected: Content): void {
+  assert.equal(body.length, Buffer.byteLength(expected))
+  assert.ok(Buffer.from(body, 'latin1').equals(Buffer.from(expected)), 'the content differs')
+}
+
+/** Both attempts have `expected`, and its length. `change` alters the file between them. */
+function resends(
+  source: Source,
+  expected: Content,
+  variables: Variables = {},
+  change?: (name: string) => void,
+): Case {
+  return async (t, start) => {
+    const FILE = await source(t)
+    const { port, seen } = await startRefusingOnce(t, () => change?.(FILE))
+    assert.match(await succeeds(start(port, { FILE, ...variables })), /^200/m)
+    assert.equal(seen.work.length, 2)
+    for (const { headers, body } of seen.work) {
+      assert.equal(headers['content-length'], `${Buffer.byteLength(expected)}`)
+      assertContent(body, expected)
+    }
+  }
+}
+
+function resendsKernelFile(name: string): Case {
+  return (t, start) => resends(() => Promise.resolve(name), readFileSync(name))(t, start)
+}
+
+/** The caller gets the refusal of the only attempt. */
+function streams(source: Source, expected: Content, variables: Variables = {}): Case {
+  return async (t, start) => {
+    const { port, seen } = await startRefusingOnce(t)
+    assert.match(await succeeds(start(port, { FILE: await source(t), ...variables })), /^503/m)
+    assert.equal(seen.work.length, 1)
+    for (const { headers, body } of seen.work) {
+      assert.equal(headers['content-length'], variables.LENGTH)
+      assertContent(body, expected)
+    }
+  }
+}
+
+/** After `change` has altered a large file, no second attempt is completed. */
+function failsAfter(change: (name: string) => void, message: RegExp): Case {
+  return async (t, start) => {
+    const FILE = await file(LARGE)(t)
+    const { port, seen } = await startRefusingOnce(t, () => {
+      change(FILE)
+    })
+    await fails(start(port, { FILE }), message)
+    assert.equal(seen.work.length, 1)
+  }
+}
+
+function grow(name: string): void {
+  appendFileSync(name, 'more')
+}
+
+function shrink(name: string): void {
+  truncateSync(name, 100_000)
+}
+
+function replace(name: string): void {
+  writeFileSync(`${name}.new`, SMALL + LARGE)
+  renameSync(`${name}.new`, name)
+}
+
+function peakMemoryKiB(pid: number | undefined): number {
+  return Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${String(pid)}/status`, 'utf8'))?.[1])
+}
+
+const UPLOADS: Cases = {
+  'resends an empty file': resends(file(''), ''),
+  'resends a small file as it was before it grew': resends(file(SMALL), SMALL, {}, grow),
+  'resends a large file as it was before it grew': resends(file(LARGE), LARGE, {}, grow),
+  'resends a file in /proc': resendsKernelFile('/proc/version'),
+  'resends a file in /sys': resendsKernelFile('/sys/devices/system/cpu/online'),
+  'sends a pipe only once': streams(pipe(SMALL), SMALL),
+  'fails if a large file shrinks': failsAfter(shrink, /Content-?Length|Too few bytes/),
+
+  async 'sends a file of 1 GB in little memory'(t, start) {
+    let peakKiB = NaN
+    const port = await startUnbuffered(t, (req, res) => {
+      req.on('end', () => (peakKiB = peakMemoryKiB(worker.child.pid)))
+      respondWithLength(req, res)
+    })
+    const worker = start(port, { FILE: await sparseFile(t, 1e9) })
+    assert.equal(await succeeds(worker), `200 ${1e9} of ${1e9}\n`)
+    assert.ok(peakKiB < 250_000, `${peakKiB} KiB`)
+  },
+
+  async 'sends a file so that Django on gunicorn reads all of it'(t, start) {
+    const missing = lacking([GUNICORN, DJANGO], 'gunicorn python3-django')
+    if (missing !== false) {
+      t.skip(missing)
+      return
+    }
+    const apiPort = await freePort()
+    const responds = () => request(apiPort, {}).then(Boolean, () => false)
+    const args = [`--bind=127.0.0.1:${apiPort}`, 'django_length:application']
+    await startDaemon(t, GUNICORN, args, responds, {
+      cwd: 'test/system/run',
+      env: { PYTHONDONTWRITEBYTECODE: '1' },
+      // SIGKILL would leave gunicorn's worker behind.
+      stopSignal: 'SIGTERM',
+    })
+    const { port } = await startProxy(t, `http://127.0.0.1:${apiPort}`, {
+      leases: {},
+      upstream: { responseTimeoutMs: 60_000 },
+    })
+    for (const content of [SMALL, LARGE]) {
+      const output = await succeeds(start(port, { FILE: await file(content)(t) }))
+      assert.equal(output.trim(), `200 ${Buffer.byteLength(content)} bytes`)
+    }
+  },
+}
+
+const OFFSET = { OPEN: 'offset' }
+const GZIP = { OPEN: 'gzip' }
+const OWN_LENGTH = { LENGTH: `${Buffer.byteLength(SMALL)}` }
+const LATIN_1 = Buffer.from('é\r\n', 'latin1')
+
+/** Python and Go take an open file, while Java takes a path. */
+const OPEN_FILES: Cases = {
+  'resends a small file from its offset': resends(file(`head\n${SMALL}`), SMALL, OFFSET),
+  'resends a large file from its offset': resends(file(`head\n${LARGE}`), LARGE, OFFSET),
+  'resends a large file that was replaced': resends(file(LARGE), LARGE, {}, replace),
+  "resends a file with the caller's length": resends(file(SMALL), SMALL, OWN_LENGTH),
+  "sends a pipe with the caller's length only once": streams(pipe(SMALL), SMALL, OWN_LENGTH),
+  'sends gzip from a pipe only once': streams(pipe(gzipSync(SMALL)), SMALL, GZIP),
+}
+
+export const PYTHON_UPLOADS: Cases = {
+  ...UPLOADS,
+  ...OPEN_FILES,
+  'resends what a small gzip file yields': resends(file(gzipSync(SMALL)), SMALL, GZIP),
+  'resends what a large gzip file yields': resends(file(gzipSync(LARGE)), LARGE, GZIP),
+  'streams a file that it cannot copy': streams(file(gzipSync(LARGE)), LARGE, {
+    OPEN: 'gzip, no disk',
+  }),
+  'resends text with the newlines that it yields': resends(file('€\r\n'), '€\n', { OPEN: 'utf-8' }),
+  "resends text in the file's encoding": resends(file(LATIN_1), LATIN_1, { OPEN: 'latin-1' }),
+  'adds no byte order mark to text': resends(file(SMALL), SMALL, { OPEN: 'utf-8-sig' }),
+  'resends large text from its offset': resends(file(`head\n${LARGE}`), LARGE, {
+    OPEN: 'text offset',
+  }),
+  'sends text from a pipe in its encoding': streams(pipe(SMALL), SMALL, { OPEN: 'utf-8' }),
+  'resends a StringIO as UTF-8': resends(file(SMALL), SMALL, { OPEN: 'StringIO' }),
+  'resends a large BytesIO without a copy': resends(file(LARGE), LARGE, { OPEN: 'BytesIO' }),
+  'resends a large temporary file without a copy': resends(file(LARGE), LARGE, {
+    OPEN: 'tempfile',
+  }),
+
+  async "refuses a caller's length that would cut a gzip file short"(t, start) {
+    const { port, seen } = await startStandIn(t, status(200))
+    const FILE = await file(gzipSync(SMALL))(t)
+    await fails(start(port, { FILE, ...GZIP, LENGTH: '42' }), /Content-Length is wrong/)
+    assert.equal(seen.work.length, 0)
+  },
+
+  async 'resends a file after a refusal that closes a TLS connection during the upload'(t, start) {
+    const { pem, variablesFor } = await prepareTls(t)
+    let attempts = 0
+    const onWrite: RequestListener = (req, res) => {
+      if (++attempts > 1) respondWithLength(req, res)
+      else res.writeHead(503, STOPPING).end(() => req.socket.destroy())
+    }
+    const port = await startUnbuffered(t, onWrite, https.createServer(pem))
+    const FILE = await sparseFile(t, UNBUFFERED_BYTES)
+    const output = await succeeds(start(port, { FILE, ...variablesFor(port) }))
+    assert.equal(output, `200 ${UNBUFFERED_BYTES} of ${UNBUFFERED_BYTES}\n`)
+  },
+}
+
+export const GO_UPLOADS: Cases = {
+  ...UPLOADS,
+  ...OPEN_FILES,
+
+  async 'keeps a file open while the upload continues after an early response'(t, start) {
+    const port = await startUnbuffered(t, (req, res) => {
+      res.flushHeaders()
+      respondWithLength(req, res)
+    })
+    const output = await succeeds(start(port, { FILE: await sparseFile(t, UNBUFFERED_BYTES) }))
+    assert.equal(output, `200 ${UNBUFFERED_BYTES} of ${UNBUFFERED_BYTES}\n`)
+  },
+}
+
+export const JAVA_UPLOADS: Cases = {
+  ...UPLOADS,
+  'fails if a large file was replaced': failsAfter(replace, /was replaced/),
+}
