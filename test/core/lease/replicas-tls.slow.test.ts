@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-
+import { appendFile } from 'node:fs/promises'
 import { test, type TestContext } from 'node:test'
 import { MemoryStore } from '../store/memory.ts'
 import { selfSigned, selfSignedBy, signedBy, type Certificate } from '../../support/certificate.ts'
@@ -18,7 +18,11 @@ import { acquire, isProblem, release } from './asks.ts'
 const SCOPE = '/jobs/17'
 
 /** Two replicas with these certificates. The first one is the leader. */
-async function startTwo(t: TestContext, authority: Certificate, ...certificates: Certificate[]) {
+async function startTwo(
+  t: TestContext,
+  clientCa: Certificate | undefined,
+  ...certificates: Certificate[]
+) {
   const storage = new MemoryStore()
   const store = () =>
     Promise.resolve({
@@ -31,7 +35,7 @@ async function startTwo(t: TestContext, authority: Certificate, ...certificates:
     const overrides = {
       leases: {},
       store: { type: 'postgres', schema: 'fencing', sessionTtlMs: 5_000 },
-      tls: { cert: file, key: file.replace(/crt$/, 'key'), clientCa: authority.file },
+      tls: { cert: file, key: file.replace(/crt$/, 'key'), clientCa: clientCa?.file },
     } as const
     const proxy = await startProxy(t, upstream.url, overrides, { store })
     proxies.push(proxy)
@@ -86,3 +90,21 @@ test('replicas with certificates of their own accept each other if both name the
     'lease-unavailable',
   )
 })
+
+for (const [name, includesCa, status] of [
+  ['DNS:fence.test', true, 201],
+  ['DNS:fence.test', false, 503],
+  ['IP:127.0.0.1', true, 503],
+] as const) {
+  const chain = `${includesCa ? 'with' : 'without'} its private CA`
+  test(`a relayed lease request gets ${status} while a certificate for ${name} ${chain} is renewed`, async (t) => {
+    const authority = await selfSignedBy('/CN=authority', await temporaryFolder(t))
+    const issue = async () => {
+      const certificate = await signedBy(authority, await temporaryFolder(t), [name])
+      if (includesCa) await appendFile(certificate.file, authority.cert)
+      return certificate
+    }
+    const replicas = await startTwo(t, undefined, await issue(), await issue())
+    assert.equal((await ask(t, authority, replicas)).status, status)
+  })
+}

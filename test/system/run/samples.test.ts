@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { test, type TestContext } from 'node:test'
+import { describe, test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { CronJob } from 'kubernetes-models/batch/v1'
 import { parse } from 'yaml'
@@ -76,6 +77,44 @@ for (const [name, command] of Object.entries(COMMANDS)) {
     )
   })
 }
+
+describe('cron jobs that start while the proxy is down', { skip, concurrency: true }, () => {
+  /** A sample's command, with a quarter of its times. */
+  const commandOf = (name: string) =>
+    (captures(sample(name), /^(?:[\d*]+ ){5}(.*)$/gm)[0] ?? assert.fail(name))
+      .replace(/--wait (\d+)m/, (_, minutes) => `--wait ${Number(minutes) * 15}s`)
+      .replace(/sleep (\d+)/, (_, seconds) => `sleep ${Number(seconds) / 4}`)
+
+  /** Starts the proxy when every machine has failed to reach it. */
+  async function runOn(t: TestContext, machines: number, command: string) {
+    const [port, options] = [await freePort(), await prepareJob(t)]
+    const script = command.replace('proxy-host:8080', `127.0.0.1:${port}`)
+    const jobs = Array.from({ length: machines }, () => spawn('sh', ['-c', script], options))
+    const ended = Promise.all(jobs.map((job) => once(job, 'close')))
+    await Promise.all(jobs.map(({ stderr }) => once(stderr, 'data')))
+    const { upstream } = await startFence(t, { leases: {}, listen: { host: '127.0.0.1', port } })
+    await ended
+    return { codes: jobs.map(({ exitCode }) => exitCode), writes: upstream.seen.length }
+  }
+
+  test('run on one machine', async (t) => {
+    assert.deepEqual(await runOn(t, 1, commandOf('cron')), { codes: [0], writes: 1 })
+  })
+
+  test('exit with 69 without --wait', async (t) => {
+    const command = commandOf('cron').replace(/--wait \w+/, '')
+    assert.deepEqual(await runOn(t, 1, command), { codes: [69], writes: 0 })
+  })
+
+  test('run once on two machines', async (t) => {
+    assert.deepEqual(await runOn(t, 2, commandOf('cron-machines')), { codes: [0, 0], writes: 1 })
+  })
+
+  test('run twice on two machines if the sleep is shorter than the wait', async (t) => {
+    const command = commandOf('cron-machines').replace(/sleep [\d.]+/, 'sleep 1')
+    assert.deepEqual(await runOn(t, 2, command), { codes: [0, 0], writes: 2 })
+  })
+})
 
 test('a program gets the host and the port apart, or a login in its URL', { skip }, async (t) => {
   const { url, upstream } = await startFence(t)
