@@ -56,7 +56,8 @@ async function finishWithPortClosed(components: Components, time: StopTime): Pro
   if (leasing?.leases.isLeading === true) await handOver(components, leasing.leases, time.graceEnd)
   replica.resign()
   await closePort(components, time)
-  await finishRequests(components, time, proxy.whenIdle())
+  const haveEnded = await finishRequests(components, time, proxy.whenIdle())
+  if (!haveEnded) return
   // A response that began before the stop has promised keep-alive, so its client may send another
   // request. That request must get a refusal, because a client cannot repeat it after a reset.
   await drainConnections(components, time)
@@ -101,12 +102,12 @@ async function drainConnections({ listeners }: Components, time: StopTime): Prom
   await time.wait(whenAll(listeners.map((listener) => listener.drain(time.stepMs))))
 }
 
-/** Lets the requests end. `whenEnded` resolves when none is left. */
+/** Lets the requests end, and resolves to whether all have. `whenEnded` resolves at that moment. */
 async function finishRequests(
   components: Components,
   time: StopTime,
   whenEnded: Promise<void>,
-): Promise<void> {
+): Promise<boolean> {
   const { listeners, leasing, proxy, clock } = components
   const stop = proxy.stop(time, closesPortLast(components) ? 'serve' : 'refuse')
   components.firstSession?.stop()
@@ -120,13 +121,14 @@ async function finishRequests(
     if (!stop.admitsWrites) leasing?.leases.stop()
     if (time.isHalfOver) proxy.refuseUploads()
     refuseUnsent(components, time.lastSendAt(stop.slowestWriteMs))
-    if ((await time.wait(ended, POLL_MS)) || time.isOver) return
+    if (await time.wait(ended, POLL_MS)) return true
+    if (time.isOver) return false
     if (clock.now() < stepEnd) continue
     void leasing?.relay?.close()
     if (await hasUpstreamGone(components)) break
   }
   refuseUnsent(components, -Infinity)
-  await time.wait(ended, POLL_MS)
+  return time.wait(ended, POLL_MS)
 }
 
 /** Refuses the requests that are known not to be sent by `lastSendAt`. */

@@ -289,6 +289,17 @@ describe('a stop with a request that has not been forwarded', { concurrency: tru
     assert.deepEqual(waited, [false, false])
   })
 
+  test('does not wait for it again after the API has gone', async (t) => {
+    const { components } = standIns(monotonicClock, { requestsEndAt: NEVER })
+    const { current } = components.settings
+    const upstream = { ...(await closedPort()), responseTimeoutMs: 60_000 }
+    Object.assign(current, { certificates: {}, config: { ...current.config, upstream } })
+    Object.assign(components.proxy, { usesUpstream: false })
+    const whenIdle = t.mock.method(components.proxy, 'whenIdle')
+    await drain(components, () => undefined)
+    assert.equal(whenIdle.mock.callCount(), 1)
+  })
+
   test('waits while the API listens', async (t) => {
     const api = net.createServer((socket) => socket.resume())
     t.after(() => api.close())
