@@ -16,6 +16,12 @@ const MAX_RELEASE_MS = 60_000
 const NOTICE_AFTER_MS = 3_000
 const POLL_MS = 50
 
+/**
+ * The client pauses for up to two seconds between attempts. With this time beyond a lease's end, it
+ * still reaches a proxy that has returned just before. That proxy has restarted the lease's TTL.
+ */
+const LAST_ATTEMPT_MS = 2_500
+
 export class UnreleasedLeases {
   /** By encoded lease id: until when its release is worth waiting for, by `performance.now()`. */
   readonly #deadlines = new Map<string, number>()
@@ -68,7 +74,8 @@ export class UnreleasedLeases {
   #noteGrant(body: unknown): void {
     const { lease, ttl }: Partial<Record<string, unknown>> = isObject(body) ? body : {}
     if (typeof lease !== 'string') return
-    this.#deadlines.set(encodeURIComponent(lease), performance.now() + (periodOf(ttl) ?? 0))
+    const endsAt = performance.now() + (periodOf(ttl) ?? 0)
+    this.#deadlines.set(encodeURIComponent(lease), endsAt + LAST_ATTEMPT_MS)
   }
 
   #noteRelease(url: string, { status }: Response): void {

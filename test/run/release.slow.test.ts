@@ -33,17 +33,17 @@ async function expectGivingUp(run: Wrapper, code: number): Promise<void> {
 }
 
 /** A lease service that responds to each release with `statusOfRelease`. */
-function startService(t: TestContext, statusOfRelease: () => number) {
+function startService(t: TestContext, ttl: string, statusOfRelease: () => number) {
   return startUpstream(t, ({ method, res }) => {
     if (method === 'DELETE') res.writeHead(statusOfRelease()).end()
-    else res.end(JSON.stringify({ lease: 'id', scope: SCOPE, token: '1', ttl: '1h' }))
+    else res.end(JSON.stringify({ lease: 'id', scope: SCOPE, token: '1', ttl }))
   })
 }
 
 describe('a run whose release fails', { timeout: 240_000, concurrency: 4 }, () => {
   test('releases all its leases when the proxy is back, so that the next run starts', async (t) => {
     const { url, relay } = await startWithoutReleases(t)
-    const flags = ['--scope', '/jobs/18', '--max-time', '30m']
+    const flags = [...LONG_LEASE, '--scope', '/jobs/18', '--max-time', '30m']
     const run = startRun(t, relay.url, flags, 'exit 7')
     await expectTrying(run)
     const { length } = relay.requests
@@ -57,10 +57,22 @@ describe('a run whose release fails', { timeout: 240_000, concurrency: 4 }, () =
   test('counts the time of its lease from the last renewal, and gives up at its end', async (t) => {
     const { relay } = await startWithoutReleases(t)
     const run = startRun(t, relay.url, ['--ttl', '9s', '--wait', '1m'], 'cat; exit 7')
-    await until(() => relay.requests.filter((line) => line.endsWith('/renew')).length >= 3)
+    await until(() => relay.requests.filter((line) => line.endsWith('/renew')).length >= 4)
     run.child.stdin.end()
     await expectTrying(run)
     await expectGivingUp(run, 7)
+  })
+
+  test('tries once more if the proxy is back just before the lease ends', async (t) => {
+    let backAt = Infinity
+    const { url, seen } = await startService(t, '10s', () =>
+      performance.now() < backAt ? 503 : 204,
+    )
+    const run = startRun(t, url, [], 'exit 7')
+    await until(() => seen.length > 0)
+    backAt = performance.now() + 9_900
+    await run.exits(7)
+    assert.doesNotMatch(run.stderr, NOT_RELEASED)
   })
 
   test('gives up after a minute', async (t) => {
@@ -75,7 +87,7 @@ describe('a run whose release fails', { timeout: 240_000, concurrency: 4 }, () =
 
   test('gives up when the release is refused', async (t) => {
     let status = 503
-    const { url, seen } = await startService(t, () => status)
+    const { url, seen } = await startService(t, '1h', () => status)
     const run = startRun(t, url, [], 'exit 7')
     await expectTrying(run)
     const { length } = seen
