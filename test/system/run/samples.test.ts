@@ -78,7 +78,7 @@ for (const [name, command] of Object.entries(COMMANDS)) {
   })
 }
 
-describe('cron jobs that start while the proxy is down', { skip, concurrency: true }, () => {
+describe('cron jobs that start while the proxy is down', { skip, concurrency: 2 }, () => {
   /** A sample's command, with a quarter of its times. */
   const commandOf = (name: string) =>
     (captures(sample(name), /^(?:[\d*]+ ){5}(.*)$/gm)[0] ?? assert.fail(name))
@@ -108,6 +108,12 @@ describe('cron jobs that start while the proxy is down', { skip, concurrency: tr
 
   test('run once on two machines', async (t) => {
     assert.deepEqual(await runOn(t, 2, commandOf('cron-machines')), { codes: [0, 0], writes: 1 })
+  })
+
+  test('run once on two machines, even if the job fails', async (t) => {
+    const command = commandOf('cron-machines').replace('/result', '/result && false')
+    const { codes, writes } = await runOn(t, 2, command)
+    assert.deepEqual([codes.sort(), writes], [[0, 1], 1])
   })
 
   test('run twice on two machines if the sleep is shorter than the wait', async (t) => {
