@@ -4,7 +4,7 @@ import { pipeline } from 'node:stream/promises'
 import { listenOn, type Lifetime } from '../../../support/harness.ts'
 import { now } from '../history.ts'
 import type { Append } from './history.ts'
-import { conductOf, contentOf, slowly, waitUntil } from './requests.ts'
+import { conductOf, contentOf, isDownload, slowly, waitUntil } from './requests.ts'
 
 /** Resolves to its port. */
 export function startApi(t: Lifetime, append: Append): Promise<number> {
@@ -25,9 +25,12 @@ async function respond(req: http.IncomingMessage, res: http.ServerResponse): Pro
   if (kind === 'read') {
     await waitUntil(began + ms)
     res.end(contentOf(bytes))
-  } else if (kind === 'download' || kind === 'chunked-download') {
+  } else if (isDownload(kind)) {
     if (kind === 'download') res.setHeader('Content-Length', bytes)
-    await pipeline(slowly(contentOf(bytes), ms), res)
+    const content = contentOf(bytes)
+    // The first byte takes the head to the worker at once.
+    res.write(content.slice(0, 1))
+    await pipeline(slowly(content.slice(1), ms), res)
   } else {
     let body = ''
     for await (const chunk of req) {

@@ -1,5 +1,5 @@
 /** Checks a history against the promise in "Routine operations" of docs/start/guarantees.md. */
-import type { Entry } from './history.ts'
+import { restartsOf, type Entry, type Restart } from './history.ts'
 
 type Failure = Extract<Entry, { kind: 'failed' }>
 
@@ -7,26 +7,29 @@ export interface Verdict {
   readonly violations: readonly { readonly at: number; readonly message: string }[]
   /** Jobs that have failed by a reset at the instant of closing, which the promise excludes. */
   readonly resets: readonly Failure[]
+  /** Jobs without a wait that got no lease during a restart, which the promise also excludes. */
+  readonly unstarted: readonly Failure[]
 }
 
 /** How the workers' HTTP libraries report a connection that has ended without a response. */
 const RESET =
-  /ECONNRESET|EPIPE|socket hang up|other side closed|connection reset|broken pipe|closed connection without response|server closed idle connection|\bEOF\b|received no bytes/i
+  /ECONNRESET|EPIPE|socket hang up|other side closed|connection reset|broken pipe|closed connection without response|server closed idle connection|\bEOF$|received no bytes|disconnected before secure TLS|terminated the handshake/i
 
-/** A stop closes idle connections within this time. It closes the port by then, or at its end. */
-const CLOSES_WITHIN_MS = 1_200
+/** How the workers report that the proxy was unavailable. A lease that is held gets a 409. */
+const UNAVAILABLE = /^exit code 69:|LeaseUnavailableError|no lease: no usable response/
 
-/** One restart of a proxy. A moment that is yet to come is Infinity. */
-interface Restart {
-  readonly signalledAt: number
-  exitedAt: number
-  runsAt: number
-}
+/** A stop closes the idle connections this long after its signal. */
+const IDLE_CLOSE_MS = 1_000
 
-/** The history must not end during a stop, or a reset at the end of that stop is a violation. */
-export function check(history: readonly Entry[], marginMs: number): Verdict {
+/** How long a busy machine may take to close a connection, and a worker to report that. */
+const REPORT_MS = 750
+
+/** The history must not end during a stop, or a reset in that stop may count as a violation. */
+export function check(history: readonly Entry[]): Verdict {
+  const restarts = restartsOf(history)
   const violations = []
   const resets = []
+  const unstarted = []
   const arrived = new Set<string | undefined>()
   for (const it of history) {
     if (it.kind === 'stuck') violations.push({ at: it.at, message: it.why })
@@ -38,43 +41,38 @@ export function check(history: readonly Entry[], marginMs: number): Verdict {
   for (const it of history) {
     if (it.kind !== 'failed') continue
     const hasArrived = arrived.has(it.request?.path)
-    if (!hasArrived && isResetAtClosing(it, history, marginMs)) resets.push(it)
+    if (!hasArrived && isResetAtClosing(it, restarts)) resets.push(it)
+    else if (isStartDuringRestart(it, restarts)) unstarted.push(it)
     else violations.push({ at: it.at, message: describe(it, hasArrived) })
   }
-  return { violations: violations.sort((a, b) => a.at - b.at), resets }
+  return { violations: violations.sort((a, b) => a.at - b.at), resets, unstarted }
 }
 
-function isResetAtClosing(
-  { at, which, request, why }: Failure,
-  history: readonly Entry[],
-  marginMs: number,
-): boolean {
+function isResetAtClosing(failure: Failure, restarts: readonly Restart[]): boolean {
+  const { at, which, request, why } = failure
   if (which === undefined || request === undefined || !RESET.test(why)) return false
-  const restarts = restartsOf(which, history)
-  const isAtClosing = restarts.some(
-    ({ signalledAt, exitedAt }) =>
-      at >= signalledAt &&
-      (at <= signalledAt + CLOSES_WITHIN_MS + marginMs || Math.abs(at - exitedAt) <= marginMs),
-  )
+  // The download may have promised keep-alive. Then the stop has to respond to the next request.
+  if (request.keepsAlive && request.followsDownload) return false
+  const isCausedBetween = (from: number, to: number) => at >= from && at <= to + REPORT_MS
+  const own = restarts.filter((restart) => restart.which === which)
+  const isAtClosing = own.some(({ signalledAt, closing }) => {
+    const idleCloseAt = signalledAt + IDLE_CLOSE_MS
+    if (request.keepsAlive && isCausedBetween(idleCloseAt, idleCloseAt)) return true
+    return isCausedBetween(closing.since, closing.at)
+  })
   // A worker may repeat a request from the time of a restart, so its last attempt can be much later.
-  const maySendAtClosing = restarts.some(
-    ({ signalledAt, runsAt }) =>
-      request.sentAt >= signalledAt - marginMs && request.sentAt <= runsAt,
+  const maySendAtClosing = own.some(
+    ({ signalledAt, readyAt }) =>
+      request.sentAt >= signalledAt - REPORT_MS && request.sentAt <= readyAt,
   )
   return isAtClosing && maySendAtClosing
 }
 
-function restartsOf(which: number, history: readonly Entry[]): Restart[] {
-  const restarts: Restart[] = []
-  for (const it of history) {
-    if (it.kind !== 'sidecar' || it.which !== which) continue
-    if (it.does === 'ends')
-      restarts.push({ signalledAt: it.at, exitedAt: Infinity, runsAt: Infinity })
-    const last = restarts.at(-1)
-    if (last !== undefined && it.does === 'stopped cleanly') last.exitedAt = it.at
-    if (last !== undefined && it.does === 'runs') last.runsAt = it.at
-  }
-  return restarts
+/** The restart of any replica counts, because that replica may be the leader. */
+function isStartDuringRestart(failure: Failure, restarts: readonly Restart[]): boolean {
+  const { at, startedAt, lacksWait, hasOwned, why } = failure
+  if (!lacksWait || hasOwned || !UNAVAILABLE.test(why)) return false
+  return restarts.some(({ signalledAt, readyAt }) => at >= signalledAt && startedAt <= readyAt)
 }
 
 export function describe(failure: Failure, hasArrived: boolean): string {
@@ -83,5 +81,6 @@ export function describe(failure: Failure, hasArrived: boolean): string {
   const head = `job ${job} (${client}, owner of ${scope}, at ${via}) has failed`
   if (request === undefined) return `${head}: ${why}`
   const fate = hasArrived ? 'reached the API' : 'did not reach the API'
-  return `${head} ${Math.round(at - request.sentAt)} ms into ${request.path}, which ${fate}: ${why}`
+  const what = request.followsDownload ? `${request.path} after a download` : request.path
+  return `${head} ${Math.round(at - request.sentAt)} ms into ${what}, which ${fate}: ${why}`
 }

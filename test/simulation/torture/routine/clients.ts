@@ -5,7 +5,7 @@ import http from 'node:http'
 import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import { FencingClient } from '../../../../src/client/client.ts'
+import { fileURLToPath } from 'node:url'
 import { CLI } from '../../../support/built.ts'
 import { PATH } from '../../../system/recipes/recipe.ts'
 import type { Random } from '../../random.ts'
@@ -14,10 +14,14 @@ import type { Lock } from './locks.ts'
 import { buildDriver, type Command } from './recipes.ts'
 import { slowly, type JobRequest } from './requests.ts'
 import { PATIENCE_MS, type ClientName } from './settings.ts'
+import type { Tls } from './tls.ts'
 
 export interface Terms extends Lock {
   readonly url: string
-  readonly ttlMs: number
+  readonly tls: Tls | undefined
+  /** Undefined for the default. */
+  readonly ttlSeconds: number | undefined
+  readonly keepsAlive: boolean
   readonly random: Random
   /** Aborted when the round is over. */
   readonly signal: AbortSignal
@@ -35,37 +39,55 @@ type Own = (terms: Terms, work: (send: Send) => Promise<void>) => Promise<void>
 
 export interface Worker {
   readonly client: ClientName
+  /** Whether it reuses its connections. Undefined for `run`, whose command decides that. */
+  readonly keepsAlive: boolean | undefined
   readonly own: Own
 }
 
-const javascript: Own = ({ url, scope, ttlMs, signal }, work) => {
-  const terms = { scope, ttl: `${ttlMs}ms`, wait: `${PATIENCE_MS}ms`, signal }
-  return new FencingClient(url).withLease(terms, (lease) =>
-    work(async ({ method, path, body = null }) => {
-      const response = await lease.fetch(path, { method, body, signal })
-      return { status: response.status, body: await response.text() }
-    }),
-  )
+const WAIT_SECONDS = PATIENCE_MS / 1_000
+
+/** The workers in Go and Java have no default, so this is the TTL of their examples. */
+const RECIPE_TTL_SECONDS = 15
+
+const JAVASCRIPT_DRIVER = fileURLToPath(new URL('javascript-driver.js', import.meta.url))
+
+/** The options of `run` and of the JavaScript client that differ from their defaults. */
+function leaseOptionsOf({ ttlSeconds, lacksWait }: Terms): Record<string, string> {
+  return {
+    ...(ttlSeconds !== undefined && { ttl: `${ttlSeconds}s` }),
+    ...(!lacksWait && { wait: `${WAIT_SECONDS}s` }),
+  }
 }
 
 /** The command only prints its URL, and this process sends its requests. That saves CPU time. */
-const run: Own = async ({ url, scope, token, ttlMs, random, signal }, work) => {
-  const ownership =
-    token === undefined ? [`--ttl=${ttlMs}ms`, `--wait=${PATIENCE_MS}ms`] : [`--token=${token}`]
+const run: Own = async (terms, work) => {
+  const { url, tls, scope, token, keepsAlive, random, signal } = terms
+  const ownership = token === undefined ? leaseOptionsOf(terms) : { token: String(token) }
+  const flags = Object.entries(ownership).map(([name, value]) => `--${name}=${value}`)
+  if (tls !== undefined) flags.push(`--tls-ca=${tls.cert}`)
   const command = ['sh', '-c', 'echo {url}; exec cat']
-  const args = [CLI, 'run', '--url', url, '--scope', scope, ...ownership, '--', ...command]
+  const args = [CLI, 'run', '--url', url, '--scope', scope, ...flags, '--', ...command]
   const worker = startWorker([process.execPath, ...args], signal)
   const localUrl = await worker.readLine()
-  const agent = new http.Agent({ keepAlive: random.chance(0.5) })
+  const agent = new http.Agent({ keepAlive: keepsAlive })
   await work((request) => sendSlowly(localUrl, agent, request, random.chance(0.3)))
   agent.destroy()
   await worker.end()
 }
 
-function recipe(driver: Command): Own {
-  return async ({ url, scope, ttlMs, signal }, work) => {
-    const seconds = [ttlMs, PATIENCE_MS].map((ms) => String(ms / 1_000))
-    const worker = startWorker([...driver, url, scope, ...seconds], signal)
+function javascriptCommand(terms: Terms): Command {
+  const options = JSON.stringify({ scope: terms.scope, ...leaseOptionsOf(terms) })
+  return [process.execPath, JAVASCRIPT_DRIVER, terms.url, options]
+}
+
+function recipeCommand(driver: Command, terms: Terms): Command {
+  const { url, scope, ttlSeconds = RECIPE_TTL_SECONDS, lacksWait } = terms
+  return [...driver, url, scope, String(ttlSeconds), String(lacksWait ? 0 : WAIT_SECONDS)]
+}
+
+function throughDriver(commandFor: (terms: Terms) => Command): Own {
+  return async (terms, work) => {
+    const worker = startWorker(commandFor(terms), terms.signal, terms.tls?.env)
     await worker.readLine()
     await work(async ({ method, path, body = '' }) => {
       worker.writeLine(`${method} ${path} ${body}`)
@@ -78,9 +100,12 @@ function recipe(driver: Command): Own {
 }
 
 export async function prepareWorker(client: ClientName): Promise<Worker> {
-  if (client === 'run') return { client, own: run }
-  if (client === 'javascript') return { client, own: javascript }
-  return { client, own: recipe(await buildDriver(client)) }
+  if (client === 'run') return { client, keepsAlive: undefined, own: run }
+  if (client === 'javascript')
+    return { client, keepsAlive: true, own: throughDriver(javascriptCommand) }
+  const driver = await buildDriver(client)
+  const own = throughDriver((terms) => recipeCommand(driver, terms))
+  return { client, keepsAlive: client === 'java', own }
 }
 
 async function sendSlowly(
@@ -99,8 +124,9 @@ async function sendSlowly(
 }
 
 /** Starts a worker that holds its scope until its standard input ends. */
-function startWorker([program, ...args]: Command, signal: AbortSignal) {
-  const child = watched(spawn(program, args, { env: { PATH }, signal, killSignal: 'SIGKILL' }))
+function startWorker([program, ...args]: Command, signal: AbortSignal, trust?: Tls['env']) {
+  const env = { PATH, ...trust }
+  const child = watched(spawn(program, args, { env, signal, killSignal: 'SIGKILL' }))
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]()
   const stderr = text(child.stderr)
   const exitCode = new Promise<number | null>((resolve) => child.once('close', resolve))

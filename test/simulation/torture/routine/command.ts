@@ -19,6 +19,7 @@ operation at least once. A LIST has commas between its names (default: all).
   --clients LIST  ${inLines(CLIENTS)}; only run takes tokens from outside
   --operations LIST
                   ${inLines(OPERATIONS)}
+  --tls on|off    (default: on in half of the rounds, which the seed chooses)
   --release HASH  runs the proxy of that release, such as ${LAST_RELEASE}
 `
 
@@ -37,6 +38,7 @@ export function readRounds(args: readonly string[]): Round[] {
       access: { type: 'string' },
       clients: { type: 'string' },
       operations: { type: 'string' },
+      tls: { type: 'string' },
       release: { type: 'string' },
     },
   })
@@ -48,15 +50,24 @@ export function readRounds(args: readonly string[]): Round[] {
   const workers = readNumber('workers', values.workers)
   if (grantors.includes('sidecar') && workers < clients.length)
     throw new Error(`--workers must be at least the number of --clients, ${clients.length}`)
-  const setups = grantors.flatMap((leases) => accesses.map((access) => ({ leases, access })))
+  const seed = readNumber('seed', values.seed)
+  const hasTls = (turn: number) =>
+    values.tls === undefined
+      ? (seed + turn) % 2 === 0
+      : choose('tls', ['on', 'off'], values.tls) === 'on'
+  // Each source of tokens, and each way of access, gets one round with TLS and one without.
+  const setups = grantors.flatMap((leases, row) =>
+    accesses.map((access, column) => ({ leases, access, tls: hasTls(row + column) })),
+  )
   const store = choose('store', STORES, values.store)
-  return setups.map(({ leases, access }, i) => ({
+  return setups.map(({ leases, access, tls }, i) => ({
     seconds: Math.ceil(readNumber('seconds', values.seconds) / setups.length),
-    seed: (readNumber('seed', values.seed) + i) % 2 ** 32,
+    seed: (seed + i) % 2 ** 32,
     store,
     replicas: readReplicas(values.replicas, store),
     leases,
     access,
+    tls,
     workers,
     clients: leases === 'sidecar' ? clients : ['run'],
     operations: readList('operations', OPERATIONS, values.operations),

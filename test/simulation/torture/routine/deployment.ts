@@ -5,7 +5,9 @@ import { promisify } from 'node:util'
 import type { FileSettings } from '../../../../src/config/config.ts'
 import { CLI } from '../../../support/built.ts'
 import { until, type Lifetime } from '../../../support/harness.ts'
+import { holdsWithin } from '../../../support/poll.ts'
 import { releasedCli } from '../../../support/releases.ts'
+import { now } from '../history.ts'
 import { reservePort } from '../processes.ts'
 import { nonEmpty } from '../run.ts'
 import { TIMEOUTS } from '../settings.ts'
@@ -17,12 +19,14 @@ import { startGateway } from './gateways.ts'
 import type { Append } from './history.ts'
 import { FIRST_DECLARED } from './locks.ts'
 import type { Round } from './settings.ts'
+import { createTls, type Tls } from './tls.ts'
 
-/** The settings that operations change. */
+/** The settings that operations change. Until then, the optional ones have their defaults. */
 export interface Edits {
   declare: string[]
-  responseTimeout: string
-  maxConnections: number
+  responseTimeout?: string
+  maxConnections?: number
+  takeoverTimeout?: string | undefined
 }
 
 /** Where a worker connects. `which` is the number of the proxy, or undefined for a gateway. */
@@ -36,14 +40,17 @@ export type Deployment = Awaited<ReturnType<typeof deploy>>
 /** This process may have settings for another proxy in its environment. */
 const ENV = { PATH: process.env['PATH'] }
 
+const DEFAULT_SHUTDOWN_TIMEOUT_MS = 30_000
+
 export async function deploy(t: Lifetime, round: Round, folder: string, append: Append) {
   const cli = round.release === undefined ? CLI : await releasedCli(round.release)
   const upstreamPort = await startApi(t, append)
   const stores = round.store === 'sqlite' ? [undefined] : await startSharedStore(t, round)
   const hasGateway = round.access === 'gateway'
-  const edits: Edits = { declare: [...FIRST_DECLARED], responseTimeout: '60s', maxConnections: 100 }
+  const edits: Edits = { declare: [...FIRST_DECLARED] }
+  const tls = round.tls ? await createTls(folder, round.clients) : undefined
   const start = async (sidecar: Sidecar) => {
-    sidecar.configure(settingsOf(round, upstreamPort, edits))
+    sidecar.configure(settingsOf(round, upstreamPort, tls, edits))
     await sidecar.start()
     await until(() => sidecar.isReady(), 'the proxy is ready')
   }
@@ -68,11 +75,12 @@ export async function deploy(t: Lifetime, round: Round, folder: string, append: 
     return { ...address, sidecar }
   }
   const proxies = nonEmpty(await Promise.all(stores.map(startProxy)))
-  const gateway = hasGateway ? await startGateway(t, folder, proxies) : undefined
+  const gateway = hasGateway ? await startGateway(t, folder, proxies, tls) : undefined
   const command = ({ config }: Sidecar, ...args: string[]) =>
     execute(process.execPath, cli, ...args, '--config', config)
   return {
     folder,
+    tls,
     /** A proxy takes them at its next restart or reload. */
     edits,
     store: stores[0],
@@ -81,17 +89,34 @@ export async function deploy(t: Lifetime, round: Round, folder: string, append: 
     command,
 
     async restart(sidecar: Sidecar): Promise<void> {
-      const isClean = await sidecar.stop(shutdownDelayMsOf(round) + round.times.shutdownTimeoutMs)
+      const limitMs = shutdownDelayMsOf(round) + DEFAULT_SHUTDOWN_TIMEOUT_MS
+      const [isClean] = await Promise.all([
+        sidecar.stop(limitMs),
+        recordClosing(sidecar, limitMs, append),
+      ])
       if (!isClean) append({ kind: 'stuck', why: 'a stop was unclean' })
       await start(sidecar)
+      append({ kind: 'ready' })
       await gateway?.whenReady()
     },
 
     async reload(sidecar: Sidecar): Promise<void> {
-      sidecar.configure(settingsOf(round, upstreamPort, edits))
+      sidecar.configure(settingsOf(round, upstreamPort, tls, edits))
       await command(sidecar, 'reload')
     },
   }
+}
+
+/** Without a `shutdownDelay`, `/readyz` begins to fail just before a stop closes the port. */
+async function recordClosing(sidecar: Sidecar, limitMs: number, append: Append): Promise<void> {
+  let since = now()
+  const isClosing = async () => {
+    const askedAt = now()
+    const isReady = await sidecar.isReady().catch(() => false)
+    if (isReady) since = askedAt
+    return !isReady
+  }
+  if (await holdsWithin(limitMs, isClosing)) append({ kind: 'closing', since })
 }
 
 /** Resolves to the output of an operator's command. */
@@ -103,27 +128,28 @@ export async function execute(program: string, ...args: string[]): Promise<strin
   }
 }
 
-/** Replaces all the short times of the mode with faults. */
-function settingsOf(round: Round, upstreamPort: number, edits: Edits): Partial<FileSettings> {
-  const { declare, responseTimeout, maxConnections } = edits
-  const { shutdownTimeoutMs } = round.times
+/** Replaces all the short times of the mode with faults. Undefined stands for the default. */
+function settingsOf(
+  round: Round,
+  upstreamPort: number,
+  tls: Tls | undefined,
+  edits: Edits,
+): Partial<FileSettings> {
+  const { declare, responseTimeout, maxConnections, takeoverTimeout } = edits
   return {
-    clientTimeout: '60s',
-    shutdownTimeout: `${shutdownTimeoutMs}ms`,
+    tls: tls && { cert: tls.cert, key: tls.key },
+    clientTimeout: undefined,
+    shutdownTimeout: undefined,
     shutdownDelay: `${shutdownDelayMsOf(round)}ms`,
     upstream: { url: `http://127.0.0.1:${upstreamPort}`, responseTimeout, maxConnections },
-    // The jobs of a scope never overlap, so a single proxy has no reason to make a write wait. A
-    // limit below the longest request turns such a wait into a failure.
-    fence:
-      round.store === 'sqlite'
-        ? { takeoverTimeout: `${shutdownTimeoutMs / 6}ms` }
-        : { settle: '60s' },
+    // A shared store has no default for `settle`.
+    fence: round.store === 'sqlite' ? { takeoverTimeout } : { settle: '60s' },
     routes: [{ path: '/**', declare }],
   }
 }
 
 function shutdownDelayMsOf({ access, replicas, times }: Round): number {
-  return access === 'gateway' && replicas > 1 ? 1_000 + times.marginMs : 0
+  return access === 'gateway' && replicas > 1 ? times.shutdownDelayMs : 0
 }
 
 /** Resolves to the setting `store` of each replica. */
@@ -132,8 +158,7 @@ async function startSharedStore(t: Lifetime, round: Round): Promise<StoreSetting
   const failed = new Promise<never>((_, reject) => (fail = reject))
   const store = await startStore({ ...round, servers: 'single' }, round.seed, failed, fail)
   t.after(() => store.end())
-  // A session that lapses on a busy machine would be a fault, which this mode must not have.
-  const sessionTtl = '40s'
+  const { sessionTtl } = round.times
   return store.settings.map((settings) => ({ ...settings, sessionTtl }))
 }
 

@@ -1,10 +1,11 @@
 /** The two gateways that the promise allows. Neither repeats a request. */
 import { spawn } from 'node:child_process'
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { request, until, type Lifetime } from '../../../support/harness.ts'
 import { lacking } from '../../../support/needs.ts'
 import { kill, reservePort, watched } from '../processes.ts'
+import type { Tls } from './tls.ts'
 
 const NGINX = '/usr/sbin/nginx'
 const HAPROXY = '/usr/sbin/haproxy'
@@ -26,11 +27,15 @@ export interface Gateway {
   whenReady(): Promise<void>
 }
 
-/** Starts nginx for a single proxy, whose socket must stay open, or HAProxy for several. */
+/**
+ * Starts nginx for a single proxy, whose socket must stay open, or HAProxy for several. With `tls`,
+ * the connections on both of its sides are encrypted.
+ */
 export async function startGateway(
   t: Lifetime,
   folder: string,
   proxies: readonly [Ports, ...Ports[]],
+  tls: Tls | undefined,
 ): Promise<Gateway> {
   const port = await reservePort()
   const file = path.join(folder, 'gateway.conf')
@@ -39,15 +44,22 @@ export async function startGateway(
     const child = watched(spawn(program, args, { stdio: ['ignore', 'ignore', 'inherit'] }))
     t.after(() => kill(child))
   }
-  if (proxies.length > 1) start(HAPROXY, ['-q', '-db', '-f', file], haproxyConfig(port, proxies))
-  else start(NGINX, ['-c', file, '-p', folder, '-e', 'gateway.log'], nginxConfig(port, proxies[0]))
-  const isReady = async () => (await request(port, { path: READY_PATH })).status === 200
+  if (proxies.length > 1)
+    start(HAPROXY, ['-q', '-db', '-f', file], haproxyConfig(port, proxies, tls))
+  else
+    start(
+      NGINX,
+      ['-c', file, '-p', folder, '-e', 'gateway.log'],
+      nginxConfig(port, proxies[0], tls),
+    )
+  const ask = { path: READY_PATH, ...(tls && { tls: { ca: readFileSync(tls.cert, 'utf8') } }) }
+  const isReady = async () => (await request(port, ask)).status === 200
   const whenReady = () => until(() => isReady().catch(() => false), 'the gateway is ready')
   await whenReady()
   return { port, whenReady }
 }
 
-function nginxConfig(port: number, proxy: Ports): string {
+function nginxConfig(port: number, proxy: Ports, tls: Tls | undefined): string {
   const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
   return `
     daemon off;
@@ -62,14 +74,15 @@ function nginxConfig(port: number, proxy: Ports): string {
       proxy_next_upstream off;
       proxy_read_timeout 10m;
       server {
-        listen 127.0.0.1:${port};
+        listen 127.0.0.1:${port} ${tls ? 'ssl' : ''};
+        ${tls ? `ssl_certificate ${tls.cert}; ssl_certificate_key ${tls.key};` : ''}
         location = ${READY_PATH} { return 200; }
-        location / { proxy_pass http://127.0.0.1:${proxy.port}; }
+        location / { proxy_pass ${tls ? 'https' : 'http'}://127.0.0.1:${proxy.port}; }
       }
     }`
 }
 
-function haproxyConfig(port: number, proxies: readonly Ports[]): string {
+function haproxyConfig(port: number, proxies: readonly Ports[], tls: Tls | undefined): string {
   const servers = proxies.map(
     (proxy, i) => `server proxy${i + 1} 127.0.0.1:${proxy.port} check port ${proxy.adminPort}`,
   )
@@ -78,7 +91,7 @@ function haproxyConfig(port: number, proxies: readonly Ports[]): string {
       maxconn 400
       nbthread 1
     listen proxies
-      bind 127.0.0.1:${port}
+      bind 127.0.0.1:${port} ${tls ? `ssl crt ${tls.certWithKey}` : ''}
       mode http
       retries 0
       timeout connect 1m
@@ -88,6 +101,6 @@ function haproxyConfig(port: number, proxies: readonly Ports[]): string {
       monitor-uri ${READY_PATH}
       monitor fail if { nbsrv(proxies) lt ${proxies.length} }
       option httpchk GET /readyz
-      default-server inter 500ms fall 1 rise 1
+      default-server inter 500ms fall 1 rise 1 ${tls ? `ssl ca-file ${tls.cert}` : ''}
       ${servers.join('\n')}\n`
 }

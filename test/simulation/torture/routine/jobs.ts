@@ -3,14 +3,24 @@ import type { Random } from '../../random.ts'
 import { now } from '../history.ts'
 import type { Send, Worker } from './clients.ts'
 import type { Endpoint } from './deployment.ts'
-import type { Append, FailedJob } from './history.ts'
-import type { Locks } from './locks.ts'
-import { drawRequest, QUICK_MS, type JobRequest } from './requests.ts'
-import { ttlMsOf, type Round } from './settings.ts'
+import { explain } from './explain.ts'
+import type { Append, SentRequest } from './history.ts'
+import type { Lock, Locks } from './locks.ts'
+import {
+  drawStep,
+  isDownload,
+  QUICK_MS,
+  requestFor,
+  type JobRequest,
+  type Step,
+} from './requests.ts'
+import { ttlSecondsOf, type Round } from './settings.ts'
+import type { Tls } from './tls.ts'
 
 export interface Workplace {
   readonly round: Round
   readonly endpoints: readonly [Endpoint, ...Endpoint[]]
+  readonly tls: Tls | undefined
   readonly locks: Locks
   readonly append: Append
   /** Once it is aborted, each job ends after its present request. */
@@ -19,62 +29,90 @@ export interface Workplace {
   readonly over: AbortSignal
 }
 
+export interface Job {
+  readonly id: string
+  readonly worker: Worker
+  readonly endpoint: Endpoint
+  readonly lock: Lock
+  /** Whether the command under `run` reuses its connection. */
+  readonly keepsAlive: boolean
+  readonly steps: AsyncIterable<Step> | Iterable<Step>
+  readonly random: Random
+}
+
+/** A request that is sent this soon after a response follows it straight. */
+const STRAIGHT_MS = 50
+
+export function drawJob(id: string, worker: Worker, random: Random, workplace: Workplace): Job {
+  return {
+    id,
+    worker,
+    endpoint: random.pick(workplace.endpoints),
+    lock: workplace.locks.draw(random),
+    keepsAlive: random.chance(0.5),
+    steps: drawSteps(random, workplace.round),
+    random,
+  }
+}
+
+async function* drawSteps(random: Random, { times }: Round): AsyncGenerator<Step> {
+  // Other jobs mostly wait for a slow request, so they seldom send just as a stop changes its phase.
+  const isQuick = random.chance(0.3)
+  const requests = random.between(1, isQuick ? 200 : 40)
+  for (let i = 0; i < requests; i++) {
+    yield drawStep(random, isQuick ? QUICK_MS : times.longestRequestMs)
+    // A stop closes the connections that are idle for a second.
+    if (random.chance(0.1)) await delay(random.between(0, 2_000))
+  }
+}
+
 /** Runs one job, and records how it has ended. */
-export async function runJob(
-  job: string,
-  { client, own }: Worker,
-  random: Random,
-  { round, endpoints, locks, append, finishing, over }: Workplace,
-): Promise<void> {
-  const { port, which } = random.pick(endpoints)
-  const lock = locks.take(random)
-  let failure: FailedJob | undefined
+export async function runJob(job: Job, workplace: Workplace): Promise<void> {
+  const { id, worker, endpoint, lock, steps, random } = job
+  const { round, tls, locks, append, finishing, over } = workplace
+  const keepsAlive = worker.keepsAlive ?? job.keepsAlive
+  const facts = {
+    job: id,
+    client: worker.client,
+    scope: lock.scope,
+    which: endpoint.which,
+    lacksWait: lock.lacksWait,
+    startedAt: now(),
+  }
+  const wroteAt: number[] = []
+  let hasOwned = false
+  let hasFailed = false
   // Only the first failure counts, because `run` also exits with an error after a failed request.
-  const fail = (error: unknown, request?: FailedJob['request']) => {
-    if (failure !== undefined) {
-      append({ kind: 'exited', job, why: explain(error) })
-      return
-    }
-    failure = {
-      kind: 'failed',
-      job,
-      client,
-      scope: lock.scope,
-      which,
-      request,
-      why: explain(error),
-    }
-    append(failure)
+  const fail = (error: unknown, request?: SentRequest) => {
+    if (hasFailed) append({ kind: 'exited', job: id, why: explain(error) })
+    else append({ kind: 'failed', ...facts, hasOwned, request, why: explain(error) })
+    hasFailed = true
   }
   const work = async (send: Send) => {
-    // Other jobs mostly wait for a slow request, so they seldom send just as a stop changes its phase.
-    const isQuick = random.chance(0.3)
-    const longestMs = isQuick ? QUICK_MS : round.times.longestRequestMs
-    const requests = random.between(1, isQuick ? 200 : 40)
-    for (let i = 1; i <= requests; i++) {
-      const request = drawRequest(`${job}.${i}`, random, longestMs)
-      const sent = { path: request.path, sentAt: now() }
+    hasOwned = true
+    let number = 0
+    let downloadedAt = -Infinity
+    for await (const step of steps) {
+      const request = requestFor(`${id}.${++number}`, step, random)
+      const followsDownload = now() - downloadedAt < STRAIGHT_MS
+      const sent = { path: request.path, sentAt: now(), keepsAlive, followsDownload }
       await sendAndCheck(send, request).catch((error: unknown) => fail(error, sent))
-      if (failure !== undefined || finishing.aborted) return
-      // A stop closes the connections that are idle for a second.
-      if (random.chance(0.1)) await delay(random.between(0, 2_000))
+      if (hasFailed || finishing.aborted) return
+      if (request.method !== 'GET') wroteAt.push(now())
+      downloadedAt = isDownload(step.kind) ? now() : -Infinity
     }
   }
-  const url = `http://127.0.0.1:${port}`
-  const terms = { ...lock, url, ttlMs: ttlMsOf(round), random, signal: over }
-  await own(terms, work).catch(fail)
-  locks.release(lock)
-  if (failure === undefined) append({ kind: 'done', job, client })
+  const url = `${tls === undefined ? 'http' : 'https'}://127.0.0.1:${endpoint.port}`
+  const ttlSeconds = ttlSecondsOf(round)
+  const terms = { ...lock, url, tls, ttlSeconds, keepsAlive, random, signal: over }
+  await worker.own(terms, work).catch(fail)
+  // Only `run` waits for the end of a restart to release its lease.
+  locks.release(lock, worker.client === 'run' && !hasFailed)
+  if (!hasFailed) append({ kind: 'done', ...facts, wroteAt })
 }
 
 async function sendAndCheck(send: Send, request: JobRequest): Promise<void> {
   const { status, body } = await send(request)
   if (status !== 200) throw new Error(`status ${status}: ${body}`)
   if (body !== request.expected) throw new Error(`a wrong response, of ${body.length} bytes`)
-}
-
-function explain(error: unknown): string {
-  if (!(error instanceof Error)) return String(error)
-  const message = error.message.trim()
-  return error.cause === undefined ? message : `${message}: ${explain(error.cause)}`
 }

@@ -1,22 +1,19 @@
 /** The routine operations, each as the manual describes it. */
 import path from 'node:path'
-import type { Random } from '../../random.ts'
+import type { Sidecar } from '../sidecar.ts'
+import { clientsWithoutRestart } from './coverage.ts'
 import { execute, type Deployment } from './deployment.ts'
-import type { Append } from './history.ts'
-import type { Locks } from './locks.ts'
 import type { Operation } from './settings.ts'
+import { downloadDuring, writeOnce, type Stage } from './staged-jobs.ts'
 
-export interface Targets {
+export interface Targets extends Stage {
   readonly deployment: Deployment
-  readonly locks: Locks
-  readonly random: Random
-  readonly append: Append
 }
 
 type Way = 'restart' | 'reload'
 
 export const PERFORM: Record<Operation, (targets: Targets) => Promise<unknown>> = {
-  restart: ({ deployment, random }) => deployment.restart(random.pick(deployment.sidecars)),
+  restart: (targets) => restart(targets, targets.random.pick(targets.deployment.sidecars)),
   'rolling-update': (targets) => changeSettings(targets, 'restart'),
   reload: (targets) => changeSettings(targets, 'reload'),
   'name-by-reload': (targets) => addName(targets, 'reload'),
@@ -25,21 +22,42 @@ export const PERFORM: Record<Operation, (targets: Targets) => Promise<unknown>> 
   prune,
 }
 
-async function changeSettings({ deployment, random }: Targets, way: Way): Promise<void> {
-  deployment.edits.responseTimeout = `${random.between(50, 60)}s`
-  deployment.edits.maxConnections = random.between(100, 200)
-  await rollOut(deployment, way)
+/** Staged jobs prolong a stop. So once each client has had its restart, most stops have none. */
+function restart(targets: Targets, sidecar: Sidecar): Promise<void> {
+  const { round, history, deployment, endpoints, random } = targets
+  const perform = () => deployment.restart(sidecar)
+  const isStaged = random.chance(0.25) || clientsWithoutRestart(round, history).length > 0
+  if (!isStaged) return perform()
+  // A gateway is the only endpoint.
+  const endpoint = endpoints[deployment.sidecars.indexOf(sidecar)] ?? endpoints[0]
+  return downloadDuring(targets, endpoint, perform)
 }
 
-async function addName({ deployment, locks }: Targets, way: Way): Promise<void> {
+async function changeSettings(targets: Targets, way: Way): Promise<void> {
+  const { deployment, random } = targets
+  deployment.edits.responseTimeout = `${random.between(50, 60)}s`
+  deployment.edits.maxConnections = random.between(100, 200)
+  // The jobs of a scope never overlap, so a single proxy has no reason to make a write wait. A
+  // limit below the longest request turns such a wait into a failure.
+  deployment.edits.takeoverTimeout = random.pick(['5s', undefined])
+  await rollOut(targets, way)
+}
+
+async function addName(targets: Targets, way: Way): Promise<void> {
+  const { deployment, locks, append } = targets
   const name = `further${deployment.edits.declare.length}`
   deployment.edits.declare.push(name)
-  await rollOut(deployment, way)
+  await rollOut(targets, way)
+  append({ kind: 'declared', name })
+  await writeOnce(targets, name)
   locks.addName(name)
 }
 
-async function rollOut(deployment: Deployment, way: Way): Promise<void> {
-  for (const sidecar of deployment.sidecars) await deployment[way](sidecar)
+async function rollOut(targets: Targets, way: Way): Promise<void> {
+  for (const sidecar of targets.deployment.sidecars) {
+    if (way === 'restart') await restart(targets, sidecar)
+    else await targets.deployment.reload(sidecar)
+  }
 }
 
 function backup({ deployment }: Targets): Promise<string> {
@@ -51,16 +69,19 @@ function backup({ deployment }: Targets): Promise<string> {
   return deployment.command(sidecars[0], 'backup', '--force', file)
 }
 
-async function prune({ deployment, locks, random, append }: Targets): Promise<void> {
+async function prune(targets: Targets): Promise<void> {
+  const { round, deployment, locks, random, append } = targets
+  // With external tokens, a new scope must have been written within `--unused-for`.
+  if (round.leases === 'outside') await writeOnce(targets)
   const { lowestToken } = locks
   const limits =
-    lowestToken === undefined ? ['--unused-for=1s'] : ['--unused-for=15s', `--below=${lowestToken}`]
+    lowestToken === undefined ? ['--unused-for=1s'] : ['--unused-for=10s', `--below=${lowestToken}`]
   const sidecar = random.pick(deployment.sidecars)
   try {
     const output = await deployment.command(sidecar, 'prune', '', '--json', ...limits)
     append({ kind: 'pruned', marks: (JSON.parse(output) as { pruned: number }).pruned })
   } catch (error) {
-    // With external tokens, the command is right to refuse if no new scope was written in that time.
+    // The command is right to refuse if a busy machine has delayed it for all of that time.
     if (!String(error).includes('the tokens of new scopes are unknown')) throw error
   }
 }

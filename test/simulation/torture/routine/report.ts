@@ -9,25 +9,27 @@ import type { Round } from './settings.ts'
 
 const SHOWN_VIOLATIONS = 8
 
-export function titleOf({ replicas, store, leases, access }: Round): string {
+export function titleOf({ replicas, store, leases, access, tls }: Round): string {
   const tokens = leases === 'sidecar' ? 'leases' : 'external tokens'
   const way = access === 'gateway' ? 'behind a gateway' : 'direct'
-  return `${replicas} × proxy over ${store}, ${tokens}, ${way}`
+  return `${replicas} × proxy over ${store}, ${tokens}, ${way}${tls ? ', TLS' : ''}`
 }
 
 export function report(round: Round, outcome: Outcome): string {
-  const { history, resets, violations } = outcome
+  const { history, resets, unstarted, violations } = outcome
   const counts = new Map<string, number>()
   let pruned = 0
   for (const it of history) {
     if (it.kind === 'operation') count(counts, `operations: ${it.operation}`)
-    else if (it.kind === 'done') count(counts, `jobs done: ${it.client}`)
+    else if (it.kind === 'done')
+      count(counts, `jobs done: ${it.client}${it.lacksWait ? ', no wait' : ''}`)
     else if (it.kind === 'arrived') count(counts, `requests: ${conductOf(it.request).kind}`)
     else if (it.kind === 'pruned') pruned += it.marks
   }
   const lines = [
     `${titleOf(round)}:`,
     ...table(counts.set('marks pruned', pruned)),
+    `Jobs without a wait that got no lease during a restart: ${unstarted.length}`,
     `Resets at the instant of closing: ${resets.length}`,
     ...resets.map((reset) => `  ${describe(reset, false)}`),
   ]
@@ -57,8 +59,9 @@ function timeOf(at: number): string {
   return new Date(Date.now() - now() + at).toISOString().slice(11)
 }
 
-function commandOf({ times: _times, release, ...options }: Round): string {
+function commandOf({ times: _times, tls, release, ...options }: Round): string {
   const flags = Object.entries(options).map(([name, value]) => `--${name} ${String(value)}`)
+  flags.push(`--tls ${tls ? 'on' : 'off'}`)
   if (release !== undefined) flags.push(`--release ${release}`)
   return `npm run torture -- --routine ${flags.join(' ')}`
 }

@@ -27,6 +27,8 @@ export const QUICK_MS = 100
 /** A stop treats bodies above 1 MiB differently. `run` can send all of these again. */
 const LONG_BYTES = [20_000, 300_000, 1_500_000, 4_000_000] as const
 
+const DOWNLOADS = ['download', 'chunked-download'] as const
+
 /** Its length is a prime, so a chunk that is lost, repeated or moved changes the content. */
 const PATTERN = 'abcdefghijklmnopqrstuvw'
 
@@ -34,16 +36,34 @@ export function contentOf(bytes: number): string {
   return ''.padEnd(bytes, PATTERN)
 }
 
-export function drawRequest(id: string, random: Random, longestMs: number): JobRequest {
+/** A request that a job is yet to send. */
+export type Step = Conduct & Pick<JobRequest, 'sendMs'>
+
+export const QUICK_WRITE: Step = { kind: 'write', ms: 0, bytes: 100, sendMs: 0 }
+
+export function drawStep(random: Random, longestMs: number): Step {
   const isLarge = random.chance(0.15)
   const isSlow = random.chance(isLarge ? 0.5 : 0.1)
   const totalMs = random.between(0, isSlow ? longestMs : QUICK_MS)
   const bytes = isLarge ? random.pick(LONG_BYTES) : random.between(1, 200)
   const kind = random.pick<Conduct['kind']>(
-    isLarge ? ['upload', 'upload', 'download', 'chunked-download'] : ['read', 'write'],
+    isLarge ? ['upload', 'upload', ...DOWNLOADS] : ['read', 'write'],
   )
   const sendMs = kind === 'upload' && random.chance(0.5) ? totalMs : 0
-  const path = `/${id}/${kind}/${totalMs - sendMs}ms/${bytes}B`
+  return { kind, ms: totalMs - sendMs, bytes, sendMs }
+}
+
+export function drawDownload(random: Random, ms: number): Step {
+  return { kind: random.pick(DOWNLOADS), ms, bytes: random.pick(LONG_BYTES), sendMs: 0 }
+}
+
+export function isDownload(kind: Conduct['kind']): boolean {
+  return DOWNLOADS.some((download) => download === kind)
+}
+
+export function requestFor(id: string, step: Step, random: Random): JobRequest {
+  const { kind, ms, bytes, sendMs } = step
+  const path = `/${id}/${kind}/${ms}ms/${bytes}B`
   if (kind !== 'write' && kind !== 'upload')
     return { method: 'GET', path, body: undefined, expected: contentOf(bytes), sendMs }
   const method = random.pick(['PUT', 'POST'] as const)

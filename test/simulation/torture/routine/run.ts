@@ -12,18 +12,23 @@ import { nonEmpty } from '../run.ts'
 import { Stuck } from '../sidecar.ts'
 import { check, type Verdict } from './checker.ts'
 import { prepareWorker, type Worker } from './clients.ts'
+import { gapsOf } from './coverage.ts'
 import { deploy } from './deployment.ts'
 import type { Append, Entry } from './history.ts'
-import { runJob, type Workplace } from './jobs.ts'
+import { drawJob, runJob, type Workplace } from './jobs.ts'
 import { Locks } from './locks.ts'
 import { PERFORM, type Targets } from './operations.ts'
 import { PATIENCE_MS, type Operation, type Round } from './settings.ts'
+import { writeOnce } from './staged-jobs.ts'
 
 export interface Outcome extends Verdict {
   readonly history: readonly Entry[]
   /** The folder with the history and the proxies' logs. It is kept after a violation only. */
   readonly folder: string | undefined
 }
+
+/** Unless its proxy restarts, a finished scope can count as in use for about five minutes. */
+const GAPS_CLOSE_WITHIN_MS = 360_000
 
 /** Runs until the end of the round, or of the operation that has caused a violation. */
 export async function runRound(round: Round): Promise<Outcome> {
@@ -39,7 +44,7 @@ export async function runRound(round: Round): Promise<Outcome> {
   } finally {
     for (const cleanup of cleanups.reverse()) await cleanup()
   }
-  const verdict = check(history, round.times.marginMs)
+  const verdict = check(history)
   if (verdict.violations.length === 0) {
     folder.remove()
     return { ...verdict, history, folder: undefined }
@@ -62,16 +67,22 @@ async function record(t: Lifetime, round: Round, folder: string): Promise<Entry[
   const [finishing, over] = [new AbortController(), new AbortController()]
   setMaxListeners(0, over.signal)
   t.after(() => over.abort())
-  const busy = startWorkers(kinds, random, {
+  const workplace = {
     round,
     endpoints: deployment.endpoints,
+    tls: deployment.tls,
     locks,
     append,
     finishing: finishing.signal,
     over: over.signal,
-  })
+  }
+  const targets = { ...workplace, kinds, deployment, random, history }
   try {
-    await operate(round, { deployment, locks, random, append }, history)
+    // This leaves a finished scope with the lowest token, which no later job keeps from a prune.
+    if (round.operations.includes('prune')) await writeOnce(targets)
+    const busy = startWorkers(kinds, random, workplace)
+    await operate(targets)
+    await closeGaps(targets)
     finishing.abort()
     if (!(await holdsWithin(PATIENCE_MS, () => busy.size === 0)))
       throw new Stuck(`these jobs do not end: ${[...busy].join(', ')}`)
@@ -97,7 +108,7 @@ function startWorkers(
     for (let number = 1; !workplace.finishing.aborted; number++) {
       const job = `${worker + 1}.${number}`
       busy.add(job)
-      await runJob(job, kind, new Random(random.seed()), workplace)
+      await runJob(drawJob(job, kind, new Random(random.seed()), workplace), workplace)
       busy.delete(job)
       await delay(random.between(0, 500))
     }
@@ -106,21 +117,46 @@ function startWorkers(
   return busy
 }
 
-async function operate(round: Round, targets: Targets, history: readonly Entry[]): Promise<void> {
+async function operate(targets: Targets): Promise<void> {
+  const { round, history, random } = targets
   const end = now() + round.seconds * 1_000
-  const isViolated = () => check(history, round.times.marginMs).violations.length > 0
-  const arrivals = () => history.filter(({ kind }) => kind === 'arrived').length
   let done = 0
-  for (const operation of drawOperations(round.operations, targets.random)) {
-    // An operation proves little while the jobs still wait because of the last one.
-    const enough = arrivals() + targets.random.between(1, 5) * round.workers
-    if (!(await holdsWithin(PATIENCE_MS, () => arrivals() >= enough || isViolated())))
-      throw new Stuck('the jobs make no progress')
-    if (isViolated() || (now() > end && done >= round.operations.length)) return
-    targets.append({ kind: 'operation', operation })
-    await PERFORM[operation](targets)
+  for (const operation of drawOperations(round.operations, random)) {
+    await awaitProgress(targets)
+    if (isViolated(history) || (now() > end && done >= round.operations.length)) return
+    await perform(operation, targets)
     done++
   }
+}
+
+/** Repeats the operations that have proved nothing yet, such as a prune that came too early. */
+async function closeGaps(targets: Targets): Promise<void> {
+  const { round, history } = targets
+  const end = now() + GAPS_CLOSE_WITHIN_MS
+  while (!isViolated(history)) {
+    const [gap] = gapsOf(round, history)
+    if (gap === undefined) return
+    if (gap.remedy === undefined || now() > end) throw new Stuck(gap.message)
+    await perform(gap.remedy, targets)
+    await awaitProgress(targets)
+  }
+}
+
+async function perform(operation: Operation, targets: Targets): Promise<void> {
+  targets.append({ kind: 'operation', operation })
+  await PERFORM[operation](targets)
+}
+
+/** An operation proves little while the jobs still wait because of the last one. */
+async function awaitProgress({ round, history, random }: Targets): Promise<void> {
+  const arrivals = () => history.filter(({ kind }) => kind === 'arrived').length
+  const enough = arrivals() + random.between(1, 5) * round.workers
+  if (!(await holdsWithin(PATIENCE_MS, () => arrivals() >= enough || isViolated(history))))
+    throw new Stuck('the jobs make no progress')
+}
+
+function isViolated(history: readonly Entry[]): boolean {
+  return check(history).violations.length > 0
 }
 
 /** Yields all operations in a random order, again and again. */

@@ -25,31 +25,31 @@ export const ACCESSES = ['direct', 'gateway'] as const
 export type Access = (typeof ACCESSES)[number]
 
 export interface Times {
-  readonly shutdownTimeoutMs: number
   readonly longestRequestMs: number
-  /**
-   * How long a busy machine may delay a process. The gateway has this long to drop a replica, and a
-   * worker to report a reset.
-   */
-  readonly marginMs: number
+  /** How long a gateway has to drop a replica. No other proxy gets a `shutdownDelay`. */
+  readonly shutdownDelayMs: number
+  /** Replaces the default of `store.sessionTtl`. */
+  readonly sessionTtl?: string
 }
 
-/** The default `shutdownTimeout`, and requests of up to a third of it. */
-export const TIMES: Times = { shutdownTimeoutMs: 30_000, longestRequestMs: 10_000, marginMs: 1_500 }
+/** The promise covers requests of under 15 s. That leaves 2 s for queues and a busy machine. */
+export const TIMES: Times = { longestRequestMs: 13_000, shutdownDelayMs: 2_500 }
 
-/** How long a job waits for its lease. A request that takes this long has failed. */
+/** The wait of a job that waits for its lease. A request that takes this long has failed. */
 export const PATIENCE_MS = 300_000
 
 /** One deployment, and what is done to it. */
 export interface Round {
-  /** A round lasts longer if it has not yet done each operation once. */
+  /** A round lasts longer until it has done each operation, and all that coverage.ts requires. */
   readonly seconds: number
   readonly seed: number
   readonly store: StoreName
   readonly replicas: number
   readonly leases: Grantor
   readonly access: Access
-  /** How many jobs run at once. */
+  /** Whether the proxies and the gateway serve HTTPS. */
+  readonly tls: boolean
+  /** How many random jobs run at once. */
   readonly workers: number
   readonly clients: readonly [ClientName, ...ClientName[]]
   readonly operations: readonly Operation[]
@@ -59,10 +59,10 @@ export interface Round {
 }
 
 /**
- * A lease must outlast a start, which can take 10 s on a busy machine. A replica closes its port as
- * its stop begins, so the lease of its direct worker must also outlast that stop.
+ * Undefined for the default. A replica closes its port as its stop begins, so the promise requires
+ * 30 s of a worker that reaches no other replica.
  */
-export function ttlMsOf({ store, access, times }: Round): number {
-  const canRenewDuringStop = store === 'sqlite' || access === 'gateway'
-  return times.shutdownTimeoutMs * (canRenewDuringStop ? 1 : 2)
+export function ttlSecondsOf({ store, access, replicas }: Round): number | undefined {
+  const reachesOneReplica = access === 'direct' || replicas === 1
+  return store !== 'sqlite' && reachesOneReplica ? 30 : undefined
 }
