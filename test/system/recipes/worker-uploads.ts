@@ -181,13 +181,14 @@ const UPLOADS: Cases = {
   'fails if a large file shrinks': failsAfter(shrink, /Content-?Length|Too few bytes/),
 
   async 'sends a file of 1 GB in little memory'(t, start) {
+    const bytes = 1e9
     let peakKiB = NaN
     const port = await startUnbuffered(t, (req, res) => {
       req.on('end', () => (peakKiB = peakMemoryKiB(worker.child.pid)))
       respondWithLength(req, res)
     })
-    const worker = start(port, { FILE: await sparseFile(t, 1e9) })
-    assert.equal(await succeeds(worker), `200 ${1e9} of ${1e9}\n`)
+    const worker = start(port, { FILE: await sparseFile(t, bytes) })
+    assert.equal(await succeeds(worker), `200 ${bytes} of ${bytes}\n`)
     assert.ok(peakKiB < 250_000, `${peakKiB} KiB`)
   },
 
