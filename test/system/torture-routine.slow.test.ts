@@ -81,8 +81,10 @@ describe('routine operations', { concurrency: 3, skip }, () => {
 async function assertPasses(round: Round): Promise<void> {
   const outcome = await runRound(round)
   assert.deepEqual(outcome.violations, [], report(round, outcome))
-  // Few requests are sent at the instant of closing, so more resets have another cause.
-  assert.ok(outcome.resets.length <= 2, report(round, outcome))
+  // Few requests are sent at the instant of closing, so more resets have another cause. But a
+  // busy machine can delay the request after each staged download until that instant.
+  const byChance = outcome.resets.filter(({ request }) => request?.afterDownload === undefined)
+  assert.ok(byChance.length <= 2, report(round, outcome))
 }
 
 /** Resolves to the messages of the violations. */

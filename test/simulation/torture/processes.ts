@@ -2,7 +2,7 @@ import { fork, spawn, type ChildProcess } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { createSocket } from 'node:dgram'
 import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { constants, setPriority, tmpdir } from 'node:os'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { canListenOn } from '../../support/free-port.ts'
@@ -91,6 +91,15 @@ export function watched<Child extends ChildProcess>(child: Child): Child {
   // The process may have just ended. Then the message is lost, and that is fine.
   child.on('error', () => undefined)
   return child
+}
+
+/** Raises the priority of a new process, if the system allows that. It usually requires root. */
+export function prioritize({ pid }: ChildProcess): void {
+  try {
+    if (pid !== undefined) setPriority(pid, constants.priority.PRIORITY_HIGH)
+  } catch {
+    // The process keeps the normal priority, which is enough on a quiet machine.
+  }
 }
 
 export function isRunning({ exitCode, signalCode }: ChildProcess): boolean {

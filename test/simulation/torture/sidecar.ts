@@ -8,7 +8,7 @@ import { readMetric, request } from '../../support/harness.ts'
 import { holdsWithin } from '../../support/poll.ts'
 import type { BrokenName } from './broken/variants.ts'
 import { now, type NewEvent } from './history.ts'
-import { endedWithin, isRunning, kill, startProgram } from './processes.ts'
+import { endedWithin, isRunning, kill, prioritize, startProgram } from './processes.ts'
 import { PRUNE_AFTER_MS } from './pruning.ts'
 import { SHUTDOWN_TIMEOUT_MS, type Grantor, type Timeouts } from './settings.ts'
 import { BULK_PATH } from './several.ts'
@@ -38,6 +38,8 @@ export interface Place {
   readonly cli?: string | undefined
   /** The descriptor of a listening socket that replaces `port`, and stays open during a restart. */
   readonly socket?: number | undefined
+  /** Whether its process gets the CPU before the other processes of the test. */
+  readonly hasPriority?: boolean
   /** Whether the disk failed at any time from `at` on. */
   diskFailedSince(at: number): boolean
 }
@@ -91,6 +93,7 @@ export class Sidecar {
       this.#note('starts')
       const { script, args } = this.#program
       const child = startProgram(script, args, this.#place.env, this.log, this.#place.socket)
+      if (this.#place.hasPriority === true) prioritize(child)
       this.#child = child
       child.once('exit', (code) => this.#onExit(code))
       await holdsWithin(START_WITHIN_MS, async () => !isRunning(child) || (await this.#lives()))

@@ -11,7 +11,7 @@ export function startApi(t: Lifetime, append: Append): Promise<number> {
   const server = http.createServer((req, res) => {
     append({ kind: 'arrived', request: req.url ?? '' })
     // If the proxy cuts the request off, its job reports that.
-    respond(req, res).catch(() => res.destroy())
+    respond(req, res, append).catch(() => res.destroy())
   })
   // Closing an idle connection could fail a request that the proxy is just sending.
   server.keepAliveTimeout = 0
@@ -19,7 +19,11 @@ export function startApi(t: Lifetime, append: Append): Promise<number> {
   return listenOn(server)
 }
 
-async function respond(req: http.IncomingMessage, res: http.ServerResponse): Promise<void> {
+async function respond(
+  req: http.IncomingMessage,
+  res: http.ServerResponse,
+  append: Append,
+): Promise<void> {
   const { kind, ms, bytes } = conductOf(req.url ?? '')
   const began = now()
   if (kind === 'read') {
@@ -31,6 +35,7 @@ async function respond(req: http.IncomingMessage, res: http.ServerResponse): Pro
     // The first byte takes the head to the worker at once.
     res.write(content.slice(0, 1))
     await pipeline(slowly(content.slice(1), ms), res)
+    append({ kind: 'downloaded', request: req.url ?? '' })
   } else {
     let body = ''
     for await (const chunk of req) {

@@ -30,10 +30,14 @@ function resetAt(at: number, changes: Partial<SentRequest> = {}): Failure {
     path: '/a',
     sentAt: at - 5,
     keepsAlive: true,
-    followsDownload: false,
+    afterDownload: undefined,
     ...changes,
   }
   return { ...JOB, at, startedAt: 0, hasOwned: true, request, why: 'read ECONNRESET' }
+}
+
+function resetAfterDownload(endedAt: number, at: number): Entry[] {
+  return [{ at: endedAt, kind: 'downloaded', request: '/d' }, resetAt(at, { afterDownload: '/d' })]
 }
 
 function unavailableAt(at: number): Failure {
@@ -50,7 +54,8 @@ function countsOf(entries: readonly Entry[]) {
 
 const RESETS: Record<string, Entry[]> = {
   'a reset as a stop begins by closing the port': [resetAt(10_002)],
-  'a reset as a stop closes the idle connections': [resetAt(11_000)],
+  'a reset as a stop closes the idle connections': [resetAt(11_100)],
+  'a reset as the wait after the last download ends': resetAfterDownload(19_700, 19_950),
   'a reset as a stop ends by closing the port': [LATE_CLOSING, resetAt(19_950)],
   'a reset of a repeated request as the port closes': [
     LATE_CLOSING,
@@ -76,12 +81,12 @@ const VIOLATIONS: Record<string, Entry[]> = {
   'a reset in the middle of a stop': [resetAt(15_000)],
   'a reset at the exit, long after the port has closed': [resetAt(19_950)],
   'a reset at the signal, long before the port closes': [LATE_CLOSING, resetAt(10_010)],
-  'a reset of a new connection as the idle ones close': [resetAt(11_000, { keepsAlive: false })],
-  'a reset of a kept-alive connection after a download': [
-    resetAt(10_010, { followsDownload: true }),
-  ],
+  'a reset of a new connection as the idle ones close': [resetAt(11_100, { keepsAlive: false })],
+  'a reset straight after a download, as the port closes': resetAfterDownload(10_000, 10_010),
+  'a reset straight after a download, at the exit': resetAfterDownload(19_900, 19_950),
+  'a late reset after a download, in the middle of a stop': resetAfterDownload(14_000, 15_000),
   'a reset after a stop': [resetAt(22_000)],
-  'a reset of a request that was sent well before the stop': [resetAt(10_010, { sentAt: 9_000 })],
+  'a reset of a request that was sent well before the stop': [resetAt(10_010, { sentAt: 8_500 })],
   'a reset at another proxy': [{ ...resetAt(10_010), which: 2 }],
   'a reset behind a gateway': [{ ...resetAt(10_010), which: undefined }],
   'a reset that fails the request for a lease': [{ ...resetAt(10_010), request: undefined }],

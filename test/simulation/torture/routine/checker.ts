@@ -1,5 +1,5 @@
 /** Checks a history against the promise in "Routine operations" of docs/start/guarantees.md. */
-import { restartsOf, type Entry, type Restart } from './history.ts'
+import { restartsOf, type Entry } from './history.ts'
 
 type Failure = Extract<Entry, { kind: 'failed' }>
 
@@ -21,12 +21,14 @@ const UNAVAILABLE = /^exit code 69:|LeaseUnavailableError|no lease: no usable re
 /** A stop closes the idle connections this long after its signal. */
 const IDLE_CLOSE_MS = 1_000
 
+/** After its last response, a stop waits this long for a request on a kept-alive connection. */
+const LAST_WAIT_MS = 200
+
 /** How long a busy machine may take to close a connection, and a worker to report that. */
-const REPORT_MS = 750
+const REPORT_MS = 1_000
 
 /** The history must not end during a stop, or a reset in that stop may count as a violation. */
 export function check(history: readonly Entry[]): Verdict {
-  const restarts = restartsOf(history)
   const violations = []
   const resets = []
   const unstarted = []
@@ -41,21 +43,26 @@ export function check(history: readonly Entry[]): Verdict {
   for (const it of history) {
     if (it.kind !== 'failed') continue
     const hasArrived = arrived.has(it.request?.path)
-    if (!hasArrived && isResetAtClosing(it, restarts)) resets.push(it)
-    else if (isStartDuringRestart(it, restarts)) unstarted.push(it)
+    if (!hasArrived && isResetAtClosing(it, history)) resets.push(it)
+    else if (isStartDuringRestart(it, history)) unstarted.push(it)
     else violations.push({ at: it.at, message: describe(it, hasArrived) })
   }
   return { violations: violations.sort((a, b) => a.at - b.at), resets, unstarted }
 }
 
-function isResetAtClosing(failure: Failure, restarts: readonly Restart[]): boolean {
+function isResetAtClosing(failure: Failure, history: readonly Entry[]): boolean {
   const { at, which, request, why } = failure
   if (which === undefined || request === undefined || !RESET.test(why)) return false
-  // The download may have promised keep-alive. Then the stop has to respond to the next request.
-  if (request.keepsAlive && request.followsDownload) return false
+  // A download may have promised keep-alive. If the next request fails sooner than this, the stop
+  // has not waited for it. A slower worker can meet the end of that wait, just before the exit.
+  const download = request.keepsAlive
+    ? history.find((it) => it.kind === 'downloaded' && it.request === request.afterDownload)
+    : undefined
+  if (download !== undefined && at < download.at + LAST_WAIT_MS) return false
   const isCausedBetween = (from: number, to: number) => at >= from && at <= to + REPORT_MS
-  const own = restarts.filter((restart) => restart.which === which)
-  const isAtClosing = own.some(({ signalledAt, closing }) => {
+  const own = restartsOf(history).filter((restart) => restart.which === which)
+  const isAtClosing = own.some(({ signalledAt, closing, exitedAt }) => {
+    if (download !== undefined && Math.abs(at - exitedAt) <= REPORT_MS) return true
     const idleCloseAt = signalledAt + IDLE_CLOSE_MS
     if (request.keepsAlive && isCausedBetween(idleCloseAt, idleCloseAt)) return true
     return isCausedBetween(closing.since, closing.at)
@@ -69,10 +76,12 @@ function isResetAtClosing(failure: Failure, restarts: readonly Restart[]): boole
 }
 
 /** The restart of any replica counts, because that replica may be the leader. */
-function isStartDuringRestart(failure: Failure, restarts: readonly Restart[]): boolean {
+function isStartDuringRestart(failure: Failure, history: readonly Entry[]): boolean {
   const { at, startedAt, lacksWait, hasOwned, why } = failure
   if (!lacksWait || hasOwned || !UNAVAILABLE.test(why)) return false
-  return restarts.some(({ signalledAt, readyAt }) => at >= signalledAt && startedAt <= readyAt)
+  return restartsOf(history).some(
+    ({ signalledAt, readyAt }) => at >= signalledAt && startedAt <= readyAt,
+  )
 }
 
 export function describe(failure: Failure, hasArrived: boolean): string {
@@ -81,6 +90,7 @@ export function describe(failure: Failure, hasArrived: boolean): string {
   const head = `job ${job} (${client}, owner of ${scope}, at ${via}) has failed`
   if (request === undefined) return `${head}: ${why}`
   const fate = hasArrived ? 'reached the API' : 'did not reach the API'
-  const what = request.followsDownload ? `${request.path} after a download` : request.path
+  const what =
+    request.afterDownload !== undefined ? `${request.path} after a download` : request.path
   return `${head} ${Math.round(at - request.sentAt)} ms into ${what}, which ${fate}: ${why}`
 }

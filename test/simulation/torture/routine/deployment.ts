@@ -60,6 +60,8 @@ export async function deploy(t: Lifetime, round: Round, folder: string, append: 
       ...address,
       socket: hasGateway && round.replicas === 1 ? holdSocket(t, address.port) : undefined,
       cli,
+      // With the default TTL, a start may take 10 s at most, also among busy workers and tests.
+      hasPriority: true,
       env: ENV,
       folder,
       store,

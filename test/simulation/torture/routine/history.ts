@@ -14,6 +14,8 @@ export type RoutineEvent =
   | { readonly kind: 'pruned'; readonly marks: number }
   /** The API has received the head of a request. */
   | { readonly kind: 'arrived'; readonly request: string }
+  /** The API has sent the last byte of a download. */
+  | { readonly kind: 'downloaded'; readonly request: string }
   | DoneJob
   | FailedJob
   /** What the worker of a failed job has said at its end. */
@@ -49,8 +51,8 @@ export interface SentRequest {
   readonly sentAt: number
   /** Whether the worker reuses its connections. */
   readonly keepsAlive: boolean
-  /** Whether the job has sent it straight after the end of a download. */
-  readonly followsDownload: boolean
+  /** The path of the download straight after which the job has sent it, if any. */
+  readonly afterDownload: string | undefined
 }
 
 export type Entry = RoutineEvent & { readonly at: number }
@@ -63,6 +65,7 @@ export interface Restart {
   readonly signalledAt: number
   /** The proxy has begun to close its port between these two moments. */
   closing: { readonly since: number; readonly at: number }
+  exitedAt: number
   readyAt: number
 }
 
@@ -72,11 +75,19 @@ export function restartsOf(history: readonly Entry[]): Restart[] {
   for (const it of history) {
     if (it.kind === 'sidecar' && it.does === 'ends') {
       const closing = { since: Infinity, at: Infinity }
-      restarts.push({ which: it.which, signalledAt: it.at, closing, readyAt: Infinity })
+      restarts.push({
+        which: it.which,
+        signalledAt: it.at,
+        closing,
+        exitedAt: Infinity,
+        readyAt: Infinity,
+      })
     }
     const last = restarts.at(-1)
-    if (last !== undefined && it.kind === 'closing') last.closing = it
-    if (last !== undefined && it.kind === 'ready') last.readyAt = it.at
+    if (last === undefined) continue
+    if (it.kind === 'closing') last.closing = it
+    if (it.kind === 'sidecar' && it.does === 'stopped cleanly') last.exitedAt = it.at
+    if (it.kind === 'ready') last.readyAt = it.at
   }
   return restarts
 }

@@ -91,15 +91,16 @@ export async function runJob(job: Job, workplace: Workplace): Promise<void> {
   const work = async (send: Send) => {
     hasOwned = true
     let number = 0
-    let downloadedAt = -Infinity
+    let download: { path: string; endedAt: number } | undefined
     for await (const step of steps) {
       const request = requestFor(`${id}.${++number}`, step, random)
-      const followsDownload = now() - downloadedAt < STRAIGHT_MS
-      const sent = { path: request.path, sentAt: now(), keepsAlive, followsDownload }
+      const afterDownload =
+        download && now() - download.endedAt < STRAIGHT_MS ? download.path : undefined
+      const sent = { path: request.path, sentAt: now(), keepsAlive, afterDownload }
       await sendAndCheck(send, request).catch((error: unknown) => fail(error, sent))
       if (hasFailed || finishing.aborted) return
       if (request.method !== 'GET') wroteAt.push(now())
-      downloadedAt = isDownload(step.kind) ? now() : -Infinity
+      download = isDownload(step.kind) ? { path: request.path, endedAt: now() } : undefined
     }
   }
   const url = `${tls === undefined ? 'http' : 'https'}://127.0.0.1:${endpoint.port}`

@@ -23,6 +23,9 @@ interface StagedJob {
   hasEnded: boolean
 }
 
+/** A download must outlast the stop's wait for idle connections, to be its last request. */
+const LEAST_DOWNLOAD_MS = 4_000
+
 /** Runs a job that writes under this name, or else in a new scope. */
 export async function writeOnce(stage: Stage, name?: string): Promise<void> {
   const { kinds, endpoints, random } = stage
@@ -54,10 +57,9 @@ export async function downloadDuring(
     await restarted.opened
     yield QUICK_WRITE
   }
+  const downloadMs = Math.max(round.times.longestRequestMs, LEAST_DOWNLOAD_MS)
   const jobs = kinds.map((worker) => {
-    // A long download is often the last request of the stop.
-    const { longestRequestMs } = round.times
-    const download = drawDownload(random, longestRequestMs - random.between(0, 500))
+    const download = drawDownload(random, downloadMs - random.between(0, 500))
     return start(stage, { worker, endpoint, steps: stepsWith(download) })
   })
   const hasArrived = (prefix: string) =>
