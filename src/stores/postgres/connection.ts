@@ -89,10 +89,19 @@ export class Connection {
     return this.#inTurn(() => Promise.resolve())
   }
 
+  /** Makes the next query log in again. Queries that are running or queued finish first. */
+  reset(): void {
+    this.#lastTurn = this.#lastTurn.then(() => this.#disconnect())
+  }
+
   close(): void {
     this.#isClosed = true
+    this.#disconnect()
+  }
+
+  #disconnect(): void {
     for (const attempt of this.#attempts) attempt.abort()
-    this.#link?.abort.abort()
+    if (this.#link !== undefined) this.#drop(this.#link)
   }
 
   #inTurn<T>(use: (link: Link) => Promise<T>): Promise<T> {

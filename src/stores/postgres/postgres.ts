@@ -73,6 +73,9 @@ class PostgresStore implements SharedStore {
   #subscribed: string | undefined
   #tries = 0
   #receivesNotifications = false
+  #hasLoggedIn = false
+  /** The commits have logged in again, perhaps at another server than the reader. */
+  #mayHaveMoved = false
 
   constructor(settings: PostgresSettings, events: StoreEvents) {
     this.#events = events
@@ -80,7 +83,7 @@ class PostgresStore implements SharedStore {
     this.#channels = new Channels(settings.schema)
     this.#assumeDurable = settings.assumeDurable ?? false
     this.#gate = new UpgradeGate(settings, (message, isNote) => this.#warn(message, isNote))
-    this.#commits = new Connection(settings, this.#gate, (client) => this.#checkStandbys(client))
+    this.#commits = new Connection(settings, this.#gate, (client) => this.#onCommitLogin(client))
     this.#reader = new Connection(settings, this.#gate, (client) => this.#subscribe(client))
     this.maintenance = new PostgresMaintenance(this.#reader, settings.schema)
     this.#recovery = new PostgresRecovery(this.#commits, settings.schema)
@@ -99,6 +102,7 @@ class PostgresStore implements SharedStore {
       COMMIT_MS,
     )
     if (row === undefined) throw new StoreError('PostgreSQL: the commit returned no result')
+    if (this.#mayHaveMoved) this.#reconnectReader()
     const response = row.answer
     const session = encode(commit.session)
     if (response.refused !== undefined) {
@@ -107,10 +111,7 @@ class PostgresStore implements SharedStore {
     }
     const { revision = 0 } = response
     if (revision < SCHEMA_REVISION) this.#warn(OLD_REVISION)
-    if (this.#channels.committed(session, revision) && this.#listeners.length > 0) {
-      // If this fails, the heartbeat repeats it.
-      this.#resubscribe().catch(() => undefined)
-    }
+    if (this.#channels.committed(session, revision)) this.#resubscribeInBackground()
     return flagImpliedMarks(this.#commits, this.#schema, commit, readResponse(commit, response))
   }
 
@@ -269,6 +270,23 @@ class PostgresStore implements SharedStore {
     }))
   }
 
+  async #onCommitLogin(client: pg.Client): Promise<void> {
+    await this.#checkStandbys(client)
+    this.#mayHaveMoved = this.#hasLoggedIn
+    this.#hasLoggedIn = true
+  }
+
+  /**
+   * Makes the reader follow the commits to their server. If the old server is only read-only, reads
+   * there succeed, but return outdated marks and leases. This runs when a commit has a response, and
+   * not at the login, because commits that keep failing log in again each time.
+   */
+  #reconnectReader(): void {
+    this.#mayHaveMoved = false
+    this.#reader.reset()
+    this.#resubscribeInBackground()
+  }
+
   /** An asynchronous standby may lack marks when it becomes the primary. */
   async #checkStandbys(client: pg.Client): Promise<void> {
     const { rows } = await client.query(
@@ -293,6 +311,11 @@ class PostgresStore implements SharedStore {
     const { subscription } = this.#channels
     await client.query(subscription)
     this.#onSubscribed(subscription)
+  }
+
+  #resubscribeInBackground(): void {
+    // If this fails, the heartbeat repeats it.
+    if (this.#listeners.length > 0) this.#resubscribe().catch(() => undefined)
   }
 
   async #resubscribe(): Promise<void> {

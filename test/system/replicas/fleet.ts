@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http'
 import { after, before, describe, type TestContext } from 'node:test'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { CLI } from '../../support/built.ts'
-import { request, until, type Upstream, type Seen } from '../../support/harness.ts'
+import { request, until, write, type Upstream, type Seen } from '../../support/harness.ts'
 import { startHoldingUpstream } from '../../support/holding.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 import { NO_ETCD, startEtcd } from '../../stores/etcd/server.ts'
@@ -130,4 +130,17 @@ export async function startFleet(t: TestContext, server: Pick<Server, 'store'>):
 
 export async function isReady({ adminPort }: Started): Promise<boolean> {
   return (await request(adminPort, { path: '/readyz' })).status === 200
+}
+
+/** The status of a write, once the replica has a session. */
+export async function verdict({ port }: Started, text: string, job = 17): Promise<number> {
+  let status = 503
+  const path = `/jobs/${job}/state`
+  await until(async () => (status = (await write(port, text, { path })).status) !== 503)
+  return status
+}
+
+export async function stop({ child, ended }: Started): Promise<void> {
+  child.kill('SIGTERM')
+  await ended
 }

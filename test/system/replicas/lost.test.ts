@@ -10,7 +10,7 @@ import { NO_ETCD } from '../../stores/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../stores/postgres/server.ts'
 import { command } from '../../cli/console.ts'
 import { startProgram, type Started } from '../../support/program.ts'
-import { isReady, startFleet, TTL_MS, type SharedStore } from './fleet.ts'
+import { isReady, startFleet, stop, TTL_MS, type SharedStore } from './fleet.ts'
 import { startLosingEtcd } from './losing.ts'
 import { CLI } from '../../support/built.ts'
 
@@ -164,11 +164,6 @@ async function replicaWithHistory(t: TestContext, store: SharedStore) {
     await until(() => isReady(replica), 'the replica is ready')
     return replica
   }
-}
-
-async function stop({ child, ended }: Started): Promise<void> {
-  child.kill('SIGTERM')
-  await ended
 }
 
 test(

@@ -22,7 +22,7 @@ import {
   REPLICA_RELEASES,
   type Release,
 } from '../../support/releases.ts'
-import { isReady, overEach, startFleet, TTL_MS, type SharedStore } from './fleet.ts'
+import { isReady, overEach, startFleet, stop, TTL_MS, verdict, type SharedStore } from './fleet.ts'
 import { startLosingEtcd, startLosingPostgres, type LosingServer } from './losing.ts'
 
 const NO_HISTORY = lackingHistory()
@@ -34,25 +34,12 @@ const AWARE = REPLICA_RELEASES.filter((release) => !UNAWARE.includes(release))
 const resume = (t: TestContext, store: SharedStore) =>
   run(t, { ...store, sessionTtl: `${TTL_MS}ms` }, 'resume', '--generation', '1')
 
-/** The status of a write, once the replica has a session. */
-async function verdict({ port }: Started, text: string, job = 17): Promise<number> {
-  let status = 503
-  const path = `/jobs/${job}/state`
-  await until(async () => (status = (await write(port, text, { path })).status) !== 503)
-  return status
-}
-
 async function lease({ port }: Started, job: number): Promise<Leased> {
   const ask = () => acquire(port, { scope: `/jobs/${job}`, ttl: '1h' })
   let response = await ask()
   await until(async () => response.status !== 503 || (response = await ask()).status !== 503)
   assert.equal(response.status, 201, response.body)
   return JSON.parse(response.body) as Leased
-}
-
-async function stop({ child, ended }: Started): Promise<void> {
-  child.kill('SIGTERM')
-  await ended
 }
 
 overEach(3, (server) => {

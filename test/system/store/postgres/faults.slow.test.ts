@@ -202,6 +202,24 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await until(() => succeeds(a.commit()))
   })
 
+  test('a read in progress survives a new login of the commits', async (t) => {
+    const settings = newSettings()
+    const a = await join(t, settings)
+    const blocker = new pg.Client(server.url)
+    await blocker.connect()
+    t.after(() => blocker.end())
+    await blocker.query(`BEGIN; LOCK TABLE ${settings.schema}.leases`)
+    const read = succeeds(a.store.lease('/jobs/1'))
+    await until(async () => (await server.sql('SELECT FROM pg_locks WHERE NOT granted')).length > 0)
+    await server.sql(
+      `SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity
+       WHERE query LIKE '%.commit($1)%' AND pid <> pg_backend_pid()`,
+    )
+    await until(() => succeeds(a.commit()))
+    await blocker.query('COMMIT')
+    assert.equal(await read, true)
+  })
+
   test('a commit is not done while its synchronous standby is unavailable, even if somebody cancels the wait', async (t) => {
     // These would hide the truth: the first does not wait, the second keeps the warning back.
     const { url } = await newRole('synchronous_commit = off', 'client_min_messages = error')
