@@ -221,6 +221,8 @@ describe('in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
     await postgres.sql('CREATE DATABASE intended')
     await search(t, at(`${postgres.url}?dbname=intended`), async (_, schema) => {
       const source = at(postgres.url).open(schema)
+      // Only a database with a session of 0.1.0 is merged.
+      await (await join(source, '{}')).end()
       const filled = await fill(source).finally(() => source.close())
       return { ...filled, command: (store) => store.count() }
     })

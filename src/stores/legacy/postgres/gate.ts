@@ -35,6 +35,9 @@ const OPT_OUT =
  * A legacy database that is absent or inaccessible does not block a new installation. It is checked
  * again in the background, and the gate closes if a fence appears there.
  *
+ * A database that only later releases have used may belong to another fence. It is not merged, and
+ * the gate stays closed.
+ *
  * The gate reads the settings before any connection does, so it also warns of parameters that have no effect.
  */
 export class UpgradeGate {
@@ -140,7 +143,7 @@ export class UpgradeGate {
       const merge = new Merge(source.client, target, schema, from)
       if (await merge.isSameDatabase()) return true
       this.#isOpen = false
-      await this.#retireWhenUnused(merge, to, context, signal)
+      await this.#retireWhenUnused(merge, from, to, context, signal)
       this.#obstacle = undefined
       const marks = await merge.copyMarks()
       await merge.finish()
@@ -159,6 +162,7 @@ export class UpgradeGate {
   /** As among replicas, a session is over when it has ended, or has been silent for the time it declared. */
   async #retireWhenUnused(
     merge: Merge,
+    from: string,
     to: string,
     context: string,
     signal: AbortSignal,
@@ -170,15 +174,26 @@ export class UpgradeGate {
       const state = JSON.stringify(sessions)
       if (state !== seen) [seen, since] = [state, performance.now()]
       const silenceMs = Math.max(0, ...sessions.map(({ about }) => maxSilenceMsOf(about)))
-      if (performance.now() - since < silenceMs) {
-        this.#obstacle = new StoreError(
+      if (await merge.hasOnlyLaterSessions()) {
+        this.#refuse(describeOtherFence(from))
+      } else if (performance.now() - since < silenceMs) {
+        this.#refuse(
           `${context}, and replicas still use it. Stop them all. Their marks are then carried over: at once, or ${formatDuration(silenceMs)} after a crash. ${OPT_OUT}`,
         )
-        for (const reject of this.#waiting) reject(this.#obstacle)
       } else if (await merge.retire(sessions, to)) return
       await sleep(POLL_MS, undefined, { signal })
     }
   }
+
+  #refuse(reason: string): void {
+    this.#obstacle = new StoreError(reason)
+    for (const reject of this.#waiting) reject(this.#obstacle)
+  }
+}
+
+/** It is short, because `status` cuts off a long error. */
+function describeOtherFence(from: string): string {
+  return `these settings are ambiguous: 0.1.0 read them as the database ${from}, which later releases use. If its marks belong to this fence, put that database in the URL's path. Otherwise put the intended one there. Remove what overrides the URL, such as ?dbname=`
 }
 
 /** Gives each query a time limit, so that a lost connection cannot keep the gate closed for ever. */

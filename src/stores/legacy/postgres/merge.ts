@@ -5,6 +5,7 @@
  */
 import { randomInt } from 'node:crypto'
 import pg from 'pg'
+import { FLOOR_TAG } from '../../../core/store/metadata.ts'
 import { pages } from '../../../core/store/pages.ts'
 import { SESSION_CHANNEL } from '../../postgres/channels.ts'
 import { copyIssueFloor, hasLostIssueFloor, prepareCopy } from './merge-floor.ts'
@@ -64,6 +65,23 @@ export class Merge {
       const taken = await query(this.#source, 'SELECT WHERE pg_try_advisory_xact_lock($1)', lock)
       return taken.length === 0
     })
+  }
+
+  /**
+   * Whether the source has sessions, open or ended, and none is of the release that misread the
+   * settings. Only that release lacks `FLOOR_TAG`. The records of merges and resumes do not count.
+   * False for a retired source, because its merge has begun and must be finished.
+   */
+  async hasOnlyLaterSessions(): Promise<boolean> {
+    const s = this.#quoted
+    const rows = await query(
+      this.#source,
+      `SELECT FROM ${s}.sessions CROSS JOIN ${s}.fence
+       WHERE session NOT LIKE $1 AND version <> ${RETIRED_VERSION}
+       HAVING bool_and(strpos(about, $2) > 0)`,
+      [recordOf('%'), FLOOR_TAG],
+    )
+    return rows.length > 0
   }
 
   /** The sessions at the source that may have writes in flight. */

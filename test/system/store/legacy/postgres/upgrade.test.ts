@@ -112,6 +112,54 @@ describe(
       await reports(await start(released), /Run that version or a newer one/)
     })
 
+    const OTHER_FENCE = /\/fence, .* If its marks belong to this fence, put .* the intended one/
+
+    test('a database that only later releases have used is not merged, whether they run or not', async (t) => {
+      const start = await starter(t)
+      const production = await ready(await start(CLI, { url: `${base}/fence` }))
+      assert.equal(await status(production, 42), 200)
+      const staging = await start(CLI)
+      await reports(staging, OTHER_FENCE)
+      await stop(production)
+      await reports(await start(CLI), OTHER_FENCE)
+      assert.equal(await status(staging, 41), 503)
+
+      assert.equal(await status(await ready(await start(CLI, { url: `${base}/fence` })), 41), 409)
+      assert.equal(await status(await ready(await start(CLI, { url: `${base}/jobs` })), 41), 200)
+    })
+
+    test('the record of a resume does not count as a session of the release', async (t) => {
+      const schema = newName()
+      const production = open(t, { url: base, schema }).store
+      await joinAsLeader(production)
+      await resumeNow(production, 1n)
+      const { store } = open(t, { url: `${base}/?dbname=jobs`, schema })
+      assert.match(await refusal(store.count()), OTHER_FENCE)
+    })
+
+    test('a database of the release is merged after a newer replica has joined it', async (t) => {
+      const start = await starter(t)
+      const old = await ready(await start(released))
+      assert.equal(await status(old, 42), 200)
+      await stop(old)
+      const newer = await ready(await start(CLI, { url: `${base}/fence` }))
+      assert.equal(await status(newer, 43), 200)
+      const upgraded = await start(CLI)
+      await reports(upgraded, /replicas still use it/)
+      await stop(newer)
+      assert.equal(await status(await ready(upgraded), 42), 409)
+    })
+
+    test('a merge that has retired its source is finished, whichever release used it', async (t) => {
+      const schema = newName()
+      const leader = await joinAsLeader(open(t, { url: base, schema }).store)
+      await leader.raise('a', token('5'))
+      await leader.end()
+      assert.ok(await (await startMerge(t, schema)).retire([], 'jobs'))
+      const { store } = open(t, { url: `${base}/?dbname=jobs`, schema })
+      assert.equal((await store.read('a'))?.mark, token('5'))
+    })
+
     test('leases keep their seals, also where the database has a key and a leader already', async (t) => {
       const start = await starter(t, { leases: {} })
       const old = await ready(await start(released))
@@ -270,6 +318,7 @@ describe(
 
     test('a database that has lost its issue floor halts the one that it is merged into', async (t) => {
       const schema = newName()
+      await seed(t, base, schema, {})
       const leader = await joinAsLeader(open(t, { url: base, schema }).store)
       await finish(leader, '/pruned', 3)
       await pruneAll(leader.store)
