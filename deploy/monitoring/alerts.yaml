@@ -64,9 +64,9 @@ groups:
             New owners get a 503, and others may, too. Reads pass. Check /readyz on the admin port, and search the log
             for store_error (the disk is full or broken, another process has the SQLite store, or the shared store does
             not respond), session_over (the shared store was unavailable for too long) and marks_lost (every replica
-            refuses writes; the workers and token.max need a new generation, and then an operator runs
-            "fencing-proxy store resume"). Without these, read the reason in the lines write_refused: the store may be
-            too slow, or the replicas may disagree about a route.
+            refuses writes; stop them all before you repair the store, and see the runbook for when it needs a new
+            generation and "fencing-proxy store resume"). Without these, read the reason in the lines write_refused:
+            the store may be too slow, or the replicas may disagree about a route.
 
       - alert: FencingProxyBackendUnreachable
         expr: >-

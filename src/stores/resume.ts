@@ -15,6 +15,8 @@ export interface ResumeRequest {
 export interface Resumed {
   /** The lowest generation, which an earlier resume may have set above the requested one. */
   readonly generation: bigint
+  /** The store already had that generation, so this resume has not raised it. */
+  readonly isRepeated: boolean
   /** The highest mark, or the issue floor if that is higher. Undefined if none is known. */
   readonly highestMark: Token | undefined
 }
@@ -61,7 +63,8 @@ export async function resume(
     report('gave up an unfinished migration. The generation replaces the marks that it lacked')
   }
   const earlier = floor === undefined ? 0n : splitToken(floor).generation
-  return { generation: earlier > generation ? earlier : generation, highestMark }
+  const isRepeated = earlier >= generation
+  return { generation: isRepeated ? earlier : generation, isRepeated, highestMark }
 }
 
 async function findHighestMark({ maintenance }: SharedStore): Promise<Token | undefined> {

@@ -230,7 +230,8 @@ async function runResume(host: Host, flags: ResumeFlags) {
     await withShared(host, config, async (storage) => {
       const silenceMs = store.sessionTtlMs + crashSettleMs(config)
       const resumed = await resume(storage, { generation, silenceMs }, report)
-      describeResumed('replicas resume', generation, resumed).forEach(report)
+      const outcome = resumed.isRepeated ? describeRepeat('the store', resumed) : 'replicas resume'
+      describeResumed(outcome, generation, resumed).forEach(report)
     })
     return
   }
@@ -240,7 +241,10 @@ async function runResume(host: Host, flags: ResumeFlags) {
     const create = flags.config !== undefined || flags.data !== undefined
     const request = { path: store.path, create, generation, silenceMs: crashSettleMs(config) }
     const resumed = await resumeFile(request, report)
-    describeResumed(`the proxy of ${store.path} can start`, generation, resumed).forEach(report)
+    const outcome = resumed.isRepeated
+      ? describeRepeat(`the store ${store.path}`, resumed)
+      : `the proxy of ${store.path} can start`
+    describeResumed(outcome, generation, resumed).forEach(report)
   } catch (error) {
     if (!(error instanceof StoreError || error instanceof CommandError)) throw error
     host.fail('failed', error.message)
@@ -268,6 +272,11 @@ function describeNeeds(generation: bigint, { token: { max } }: Config): string {
   return max === undefined || max > joinToken(generation, 0n)
     ? `${workers}. If token.max is set, it must allow such tokens`
     : `${workers}. token.max is ${formatToken(max)}, and refuses all of them: raise it, such as to '${generation}.1000000000'`
+}
+
+/** A restart ends a replica's halt. After a new loss, old owners of the generation would pass. */
+function describeRepeat(store: string, { generation }: Resumed): string {
+  return `${store} already had generation ${generation}, so its tokens still pass, unless they are sealed. If marks were lost since that generation was set, stop all proxies, and resume with a higher generation. Starting or restarting them is enough only if none were lost since, and you have just repeated an interrupted resume`
 }
 
 function describeResumed(outcome: string, requested: bigint, resumed: Resumed): string[] {

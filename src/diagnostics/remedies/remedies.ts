@@ -223,7 +223,10 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
     },
   ],
   marks_lost: (facts) =>
-    resume('If the proxy has only opened the wrong store, start it with the right one.', facts),
+    resume(
+      'If the proxy has only opened the wrong store, stop all proxies before the right one returns, and then start them with it. That is not enough if a shared store has already returned, or if a new owner has written meanwhile.',
+      facts,
+    ),
   marks_lost_or_reset: (facts) =>
     resume('If an operator has reset these marks, do nothing.', facts),
 }

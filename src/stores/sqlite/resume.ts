@@ -48,7 +48,9 @@ export async function resumeFile(
 ): Promise<Resumed> {
   let db: Database | undefined
   try {
-    db = openOrCreate(locateStore(request.path), request, report)
+    const opened = openOrCreate(locateStore(request.path), request, report)
+    db = opened.db
+    const isRepeated = !opened.isNew && (readGeneration(db) ?? 0n) >= request.generation
     const waitMs = lockOut(db, request)
     report(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
     await sleep(waitMs)
@@ -56,7 +58,7 @@ export async function resumeFile(
     const generation = readGeneration(db) ?? request.generation
     const highestMark = readHighestMark(db)
     closeStore(db)
-    return { generation, highestMark }
+    return { generation, isRepeated, highestMark }
   } catch (error) {
     if (db?.open === true) closeComplete(db)
     throw openErrorOf(error, request.path)
@@ -89,12 +91,12 @@ function openOrCreate(
   location: StoreLocation,
   request: FileResumeRequest,
   report: (message: string) => void,
-): Database {
+): { db: Database; isNew: boolean } {
   const path = resolve(location.path)
   try {
     const { db, warning } = openLocated(location, false)
     if (warning !== undefined) report(warning)
-    return db
+    return { db, isNew: false }
   } catch (error) {
     if (!isLoss(error)) throw error
     if (error.problem !== 'missing' || existsSync(walOf(path))) {
@@ -117,7 +119,7 @@ function openOrCreate(
   report(
     `there was no store ${path}, so a new one was created. If the proxy has its store elsewhere, old tokens still pass there`,
   )
-  return openFile(path, false).db
+  return { db: openFile(path, false).db, isNew: true }
 }
 
 /** The store gets its name last. Without the generation, it would admit every token. */

@@ -61,6 +61,18 @@ test('a resume says which stored generation it does not lock out', async (t) => 
   assert.doesNotMatch(await resume('7032'), /NOT LOCKED OUT/)
 })
 
+test('a resume says that the store already had the generation, unless it has created the store', async (t) => {
+  const site = await siteOf(t)
+  await stop(await site.start())
+  for (const name of ['fence.db', 'fence.db-wal']) rmSync(join(site.folder, name), { force: true })
+  assert.doesNotMatch(await site.succeed(RESUME), /already had/)
+  const repeated = await site.succeed(RESUME)
+  assert.match(repeated, /settled\n.*already had generation 1, so its tokens still pass/)
+  assert.doesNotMatch(repeated, /can start/)
+  assert.match(await site.succeed(['store', 'resume', '--generation', '2']), /can start/)
+  assert.match(await site.succeed(RESUME), /already had generation 2/)
+})
+
 test('a prune does not warn of a change of the format that the resume has made', async (t) => {
   const site = await siteOf(t)
   const prune = ['prune', '/', '--unused-for', '1h']

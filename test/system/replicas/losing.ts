@@ -1,12 +1,12 @@
 /** Real servers that come back empty, or with the data of a backup. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { rm } from 'node:fs/promises'
+import { rename, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { startEtcd } from '../../stores/etcd/server.ts'
-import { PSQL, startPostgres } from '../../stores/postgres/server.ts'
-import { temporaryFolder, type Lifetime } from '../../support/harness.ts'
+import { NO_ETCD, startEtcd } from '../../stores/etcd/server.ts'
+import { PSQL, startPostgres, WITHOUT_POSTGRES } from '../../stores/postgres/server.ts'
+import { temporaryFolder, until, type Lifetime } from '../../support/harness.ts'
 import type { SharedStore } from './fleet.ts'
 
 export interface LosingServer {
@@ -14,7 +14,14 @@ export interface LosingServer {
   readonly backUp: () => Promise<unknown>
   readonly restore: () => Promise<unknown>
   readonly empty: () => Promise<unknown>
+  /** Comes back empty, as without its disk. Returns a function that brings the data back. */
+  readonly unmount: () => Promise<() => Promise<unknown>>
 }
+
+export const LOSING_SERVERS = [
+  { name: 'etcd', skip: NO_ETCD, start: startLosingEtcd },
+  { name: 'PostgreSQL', skip: WITHOUT_POSTGRES, start: startLosingPostgres },
+]
 
 export async function startLosingEtcd(t: Lifetime): Promise<LosingServer> {
   const etcd = await startEtcd(t)
@@ -34,6 +41,15 @@ export async function startLosingEtcd(t: Lifetime): Promise<LosingServer> {
     backUp: () => etcd.ctl('snapshot', 'save', snapshot),
     restore: () => restartAfter(() => etcd.restore(member, snapshot)),
     empty: () => restartAfter(() => rm(member.folder, { recursive: true })),
+    async unmount() {
+      const disk = path.join(path.dirname(snapshot), 'disk')
+      await restartAfter(() => rename(member.folder, disk))
+      return () =>
+        restartAfter(async () => {
+          await rm(member.folder, { recursive: true })
+          await rename(disk, member.folder)
+        })
+    },
   }
 }
 
@@ -57,5 +73,14 @@ export async function startLosingPostgres(t: Lifetime): Promise<LosingServer> {
     },
     restore: () => replaceWith('backup'),
     empty: () => replaceWith('template0'),
+    async unmount() {
+      await server.sql('ALTER DATABASE live ALLOW_CONNECTIONS false')
+      const disconnect =
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'live'"
+      await until(async () => (await server.sql(disconnect)).length === 0, 'no client is left')
+      await server.sql('ALTER DATABASE live RENAME TO disk')
+      await replaceWith('template0')
+      return () => replaceWith('disk')
+    },
   }
 }

@@ -10,21 +10,15 @@ import { describe, test, type TestContext } from 'node:test'
 import { ignoreStoreError } from '../../../src/core/store/store.ts'
 import { openShared, type SharedStoreConfig } from '../../../src/stores/open.ts'
 import { acquire, release, type Leased } from '../../core/lease/asks.ts'
-import { NO_ETCD } from '../../stores/etcd/server.ts'
-import { WITHOUT_POSTGRES } from '../../stores/postgres/server.ts'
 import { QUIET, resumeNow } from '../../stores/session.ts'
 import { request, until, write } from '../../support/harness.ts'
 import { sequencesOf } from '../../support/sequences.ts'
 import { startFleet, TTL_MS } from './fleet.ts'
-import { startLosingEtcd, startLosingPostgres, type LosingServer } from './losing.ts'
+import { LOSING_SERVERS, type LosingServer } from './losing.ts'
 
 const STEPS = ['emptied', 'restored', 'resumed'] as const
 const MODES = ['runs', 'is paused', 'is stopping'] as const
 const SOURCES = ['leases', 'external tokens'] as const
-const SERVERS = [
-  { name: 'etcd', skip: NO_ETCD, start: startLosingEtcd },
-  { name: 'PostgreSQL', skip: WITHOUT_POSTGRES, start: startLosingPostgres },
-]
 
 /** PostgreSQL's `lock_timeout`. */
 const SHORTEST_TIMEOUT_MS = 800
@@ -163,7 +157,7 @@ const SEQUENCES = sequencesOf(STEPS, Number(process.env['LOSS_STEPS'] ?? 2))
   .map((steps): Step[] => (steps.at(-1) === 'resumed' ? [...steps, 'restored'] : steps))
   .map((steps): Step[] => [...steps, 'resumed'])
 
-for (const { name, skip, start } of SERVERS) {
+for (const { name, skip, start } of LOSING_SERVERS) {
   describe(name, { skip, concurrency: 2 }, () => {
     for (const steps of SEQUENCES) {
       for (const mode of MODES) {

@@ -112,14 +112,14 @@ test('the generation of a migration is no evidence of a resume', async () => {
   assert.deepEqual([replica.isValid, await site.isHalted()], [false, true])
 })
 
-test('after a resume with the same generation, a replica needs only a restart', async () => {
+test('after a resume with the same generation, a replica stays halted, but the store does not', async () => {
   const site = new Site()
   await site.resume(1n)
   const replica = await site.join()
   await site.replace()
   await site.resume(1n)
   assert.equal(replica.isValid, false)
-  assert.match(replica.status.lastError.message, /needs a resume, and then a restart/)
+  assert.match(replica.status.lastError.message, /a generation N above that of every token so far/)
   await replica.stop(true)
   assert.ok((await site.join()).isValid)
 })
