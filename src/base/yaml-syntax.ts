@@ -1,4 +1,4 @@
-import { Lexer, type CST, type Parser } from 'yaml'
+import { Lexer, type CST, type ErrorCode, type Parser } from 'yaml'
 
 /**
  * Like `parser.parse`, but it can end early, so that no input takes unbounded time or memory. It ends at the first
@@ -19,4 +19,14 @@ export function* parseSyntax(
     checkLimits(++tokens)
   }
   yield* parser.end()
+}
+
+/** The parser's message, without the text that it quotes. That text may be a password. */
+export function syntaxMessage({ code, message }: { code: ErrorCode; message: string }): string {
+  if (code === 'TAG_RESOLVE_FAILED') {
+    return 'Unresolved tag (a value that begins with ! needs quotes)'
+  }
+  if (code === 'BAD_DQ_ESCAPE') return 'Invalid escape sequence'
+  if (code === 'BAD_DIRECTIVE') return 'Unsupported directive'
+  return code === 'UNEXPECTED_TOKEN' ? message.replace(/\b: .*/s, '') : message
 }

@@ -1,5 +1,6 @@
 /** Defines the command line. A command loads its code when it starts, so that it does not pay for the others. */
 import { Command, CommanderError } from 'commander'
+import { MASK } from '../base/secrets.ts'
 import { version } from '../base/version.ts'
 import type { CheckFlags } from './commands/check.ts'
 import type { InitFlags } from './commands/init.ts'
@@ -90,6 +91,11 @@ function warnOfRepeatedFlags(command: Command, host: Host): void {
   for (const subcommand of command.commands) warnOfRepeatedFlags(subcommand, host)
 }
 
+/** commander quotes the whole argument, which may be `--password=secret` or PEM text. */
+function withoutOptionValue(message: string): string {
+  return message.replace(/^(error: unknown option '[^=\s']*[=\s]).*'/s, `$1${MASK}'`)
+}
+
 function createProgram(host: Host): Command {
   const program = new Command('fencing-proxy')
     .description(
@@ -99,6 +105,7 @@ function createProgram(host: Host): Command {
     .addHelpText('after', AFTER_HELP)
     // Otherwise commander exits with 1 for a wrong flag.
     .exitOverride()
+    .configureOutput({ outputError: (message, write) => write(withoutOptionValue(message)) })
   withSettings(program.command('serve').description('run the proxy'))
     // `runServe` refuses them, with advice that commander's message lacks.
     .allowExcessArguments()

@@ -40,8 +40,7 @@ export class FencingClient {
     const base = new URL(baseUrl)
     if (base.href !== `${base.origin}/`) {
       throw new TypeError(
-        `The URL of a sidecar must have only a scheme, host and port, such as http://127.0.0.1:8080; ` +
-          `this one has more: ${base.origin}${base.pathname}${base.search}${base.hash}`,
+        'The URL of a sidecar must have only a scheme, host and port, such as http://127.0.0.1:8080',
       )
     }
     const takeoverTimeoutMs = parseDuration(takeoverTimeout)

@@ -34,8 +34,8 @@ import type { ConfigError } from './errors.ts'
 import { explain, storeType, valueAt } from './explain.ts'
 import { legacy } from './legacy.ts'
 import { HEADER_NAME, parseScope } from './pattern.ts'
-import { withoutPassword } from './postgres-url.ts'
 import { hasOwnScope, optionalRoutes, routes, scopeOf, statuses } from './routes.ts'
+import { maskSecrets } from './secrets.ts'
 import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
 import { SIDECAR_VARIABLE } from './shutdown-delay.ts'
 import { gather, type Sources } from './sources.ts'
@@ -55,8 +55,8 @@ export type Config = DeepReadonly<ReturnType<typeof complete>> & {
 export type Route = Config['routes'][number]
 
 /**
- * A Config in the keys and units of the file. It can be printed and loaded again, except that passwords in URLs
- * are masked.
+ * A Config in the keys and units of the file. It can be printed and loaded again, except that
+ * possible secrets are masked.
  */
 export type FileSettings = z.input<typeof Settings>
 
@@ -92,7 +92,7 @@ export function loadConfig(sources: Sources): Loaded {
     },
     // Computed on demand, because it is only used for display.
     get settings() {
-      return z.encode(schema, hideSecrets(settings))
+      return maskSecrets(z.encode(schema, settings))
     },
   }
 }
@@ -383,12 +383,6 @@ function waitsOf({ settle, settleAfter, buffer }: z.output<typeof Settings>['fen
     settleAfter,
     ...(buffer !== undefined && { bufferBytes: buffer }),
   }
-}
-
-function hideSecrets(settings: ReturnType<typeof fillIn>): z.output<typeof Settings> {
-  const { store } = settings
-  if (store.type !== 'postgres' || store.url === undefined) return settings
-  return { ...settings, store: { ...store, url: withoutPassword(store.url) } }
 }
 
 function complete(settings: ReturnType<typeof fillIn>) {

@@ -1,3 +1,6 @@
+import { containsLogin } from '../base/secrets.ts'
+import { canHoldSecret } from './secrets.ts'
+
 /** An invalid setting, described for the user. */
 export interface ConfigError {
   /** Which setting: `routes[2].scope`; empty if it concerns a source as a whole. */
@@ -19,15 +22,15 @@ export function formatConfigError({ path, from, found, allowed }: ConfigError): 
 
 export const MISSING = 'missing'
 
-/** Describes a value briefly, on one line. Masks anything that may be a password in a URL. */
-export function describeFound(value: unknown): string {
+/** Describes the value of the setting at `path` briefly, on one line. Never quotes a secret. */
+export function describeFound(value: unknown, path: readonly PropertyKey[]): string {
   if (value === undefined) return MISSING
   if (value === null) return 'found nothing'
   if (Array.isArray(value)) return 'found a list'
   if (typeof value === 'object') return 'found keys'
   const text = JSON.stringify(value)
-    .replace(/\/\/.*@/, '//…@')
-    .replace(/(password=)[^&"]*/gi, '$1…')
+  const mayBeSecret = canHoldSecret(path) && value !== '' && typeof value !== 'boolean'
+  if (mayBeSecret || containsLogin(text)) return 'value not shown'
   return `found ${text.length > 80 ? `${text.slice(0, 80)}…` : text}`
 }
 

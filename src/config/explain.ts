@@ -1,7 +1,9 @@
 /** Explains the issues that the configuration schema finds. */
 import type * as z from 'zod'
 import { $ZodArray } from 'zod/v4/core'
+import { MASK } from '../base/secrets.ts'
 import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
+import { canHoldSecret } from './secrets.ts'
 import { keysOf, shapeOf, unwrap } from './shape.ts'
 import type { RawSettings } from './sources.ts'
 import { STORE_TYPES, STORES } from './store.ts'
@@ -32,7 +34,7 @@ export function explain(
     {
       path: formatPath(issue.path),
       from: value === undefined ? '' : given.from(issue.path),
-      found: describeFound(value),
+      found: describeFound(value, issue.path),
       allowed: issue.message,
     },
   ]
@@ -59,7 +61,15 @@ function unknownKey(
   const near = nearest(key, names) ?? nearest(key, elsewhere)
   const hint = near === undefined ? '' : `did you mean ${near}? `
   const allowed = `unknown key; ${hint}known here are ${names.join(', ')}`
-  return { path: formatPath(path), from: given.from(path), found: '', allowed }
+  const isMisspelt = near !== undefined && /^[\w-]+$/.test(key)
+  const shown = !isMisspelt && mayBeSecret(path, given) ? path.with(-1, MASK) : path
+  return { path: formatPath(shown), from: given.from(path), found: '', allowed }
+}
+
+/** YAML reads the end of `{key:secret}` and of `{key: sec,ret}` as a key without a value. */
+function mayBeSecret(path: readonly PropertyKey[], { settings }: RawSettings): boolean {
+  const section = path.slice(0, -1)
+  return section.length > 0 && canHoldSecret(section) && valueAt(settings, path) === null
 }
 
 export function storeType({ settings }: RawSettings): keyof typeof STORES {

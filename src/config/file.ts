@@ -4,6 +4,7 @@ import { Composer, LineCounter, isMap, isNode, isScalar, visit } from 'yaml'
 import type { Document } from 'yaml'
 import { codeOf, messageOf } from '../base/errors.ts'
 import { MAX_FILE_BYTES } from '../base/regular-file.ts'
+import { containsLogin, MASK, readFailure } from '../base/secrets.ts'
 import { readTextFile } from '../base/text-file.ts'
 import type { ConfigError } from './errors.ts'
 import { readPlainYaml } from './plain-yaml.ts'
@@ -41,7 +42,9 @@ export function readSettingsFile(
     if (options.text instanceof Error) throw options.text
     text = options.text ?? readTextFile(resolve(options.cwd ?? '', name), MAX_FILE_BYTES)
   } catch (error) {
-    return { errors: [errorAt('', `the configuration file ${name} ${reasonOf(error)}`)] }
+    // The name may be the text of a configuration.
+    const shown = containsLogin(name) ? MASK : name
+    return { errors: [errorAt('', `the configuration file ${shown} ${reasonOf(error)}`)] }
   }
   text = plainWhitespace(text)
   const isLarge = text.length >= FAST_PATH.from && text.length <= FAST_PATH.to
@@ -155,6 +158,6 @@ function reasonOf(error: unknown): string {
     case 'EISDIR':
       return 'is a directory'
     default:
-      return `cannot be read: ${messageOf(error)}`
+      return readFailure(error)
   }
 }

@@ -1,4 +1,5 @@
 /** The connection parameters of libpq, up to PostgreSQL 18, and what the proxy does with each. Pure. */
+import { MASK } from '../base/secrets.ts'
 
 interface Parameter {
   readonly variable?: string
@@ -6,6 +7,8 @@ interface Parameter {
   readonly values?: { readonly pattern: RegExp; readonly error: string }
   /** Accepted with a warning. It decides neither the database nor the protection. */
   readonly ignored?: true
+  /** The value is a path, in whose place people may paste a secret. */
+  readonly isPath?: true
 }
 
 function oneOf(values: readonly string[], reason?: string) {
@@ -38,7 +41,7 @@ const TABLE = {
 
   // Authentication.
   password: { variable: 'PGPASSWORD' },
-  passfile: { variable: 'PGPASSFILE' },
+  passfile: { variable: 'PGPASSFILE', isPath: true },
   require_auth: { variable: 'PGREQUIREAUTH', values: METHODS },
   channel_binding: {
     variable: 'PGCHANNELBINDING',
@@ -57,11 +60,11 @@ const TABLE = {
   ssl: { values: oneOf(['true', '1', 'false', '0']) },
   requiressl: { values: oneOf(['1', '0']) },
   sslnegotiation: { variable: 'PGSSLNEGOTIATION', values: oneOf(['postgres', 'direct']) },
-  sslrootcert: { variable: 'PGSSLROOTCERT' },
-  sslcrl: { variable: 'PGSSLCRL' },
-  sslcrldir: { variable: 'PGSSLCRLDIR' },
-  sslcert: { variable: 'PGSSLCERT' },
-  sslkey: { variable: 'PGSSLKEY' },
+  sslrootcert: { variable: 'PGSSLROOTCERT', isPath: true },
+  sslcrl: { variable: 'PGSSLCRL', isPath: true },
+  sslcrldir: { variable: 'PGSSLCRLDIR', isPath: true },
+  sslcert: { variable: 'PGSSLCERT', isPath: true },
+  sslkey: { variable: 'PGSSLKEY', isPath: true },
   sslpassword: {},
   sslcertmode: {
     variable: 'PGSSLCERTMODE',
@@ -117,13 +120,16 @@ export type ConnectionParameters = { [name in keyof typeof TABLE]?: string }
 const SIGNIFICANT =
   /^(ssl|tls|gss|require|channel|(use|enable).?(ssl|tls|channel))|^(db|database|user|host|server|service|port|socket|connectionstring)[-_]?(name|addr|number|file)?$/i
 
+/** Precedes the name of an unknown parameter that may be a part of a password. */
+export const UNPRINTABLE = '\0'
+
 /** One message for each parameter that the proxy cannot honour. No message contains a value. */
 export function parameterErrors(parameters: ConnectionParameters): string[] {
   return Object.entries(parameters).flatMap(([name, value]) => {
     const known = PARAMETERS.get(name)
     if (known === undefined) {
-      if (!SIGNIFICANT.test(name)) return []
-      return `the parameter ${name} is unknown; use the name that psql takes, such as dbname or sslmode`
+      if (!SIGNIFICANT.test(name.replace(UNPRINTABLE, ''))) return []
+      return `the parameter ${labelOf(name)} is unknown; use the name that psql takes, such as dbname or sslmode`
     }
     if (value === '' || known.values === undefined || known.values.pattern.test(value)) return []
     return `the parameter ${labelOf(name)} ${known.values.error}`
@@ -137,6 +143,7 @@ export function ignoredParameters(parameters: ConnectionParameters): string[] {
 }
 
 function labelOf(name: string): string {
+  if (name.startsWith(UNPRINTABLE)) return `${MASK} (perhaps part of a password with & or ?)`
   const variable = PARAMETERS.get(name)?.variable
   return variable === undefined ? name : `${name} (${variable})`
 }

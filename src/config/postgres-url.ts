@@ -1,9 +1,10 @@
 /**
  * PostgreSQL connection URLs, as libpq reads them. Unlike other URLs, they may have several hosts:
- * `postgres://fence@db1:5432,db2:5433/fence`. Pure.
+ * `postgres://fence@db1:5432,db2:5433/fence`.
  */
 import { unescape } from 'node:querystring'
-import type { ConnectionParameters } from './postgres-parameters.ts'
+import { isKnownPath, MASK } from '../base/secrets.ts'
+import { PARAMETERS, UNPRINTABLE, type ConnectionParameters } from './postgres-parameters.ts'
 
 /** Scheme, user, password, hosts, database, parameters. */
 const PARTS =
@@ -47,17 +48,41 @@ export function parsePostgresUrl(url: string): ConnectionParameters | undefined 
   for (const [name, value] of Object.entries({ user, password, host, port, dbname })) {
     if (value !== '') parameters.set(name, unescape(value))
   }
-  for (const pair of query.split('&').filter((each) => each !== '')) {
-    const [key, encoded] = splitAt('=', pair)
-    const name = unescape(key)
+  for (const { name, encoded, mayBePassword } of splitQuery(query)) {
     // A plus sign is literal, except where form encoders put it between options.
     const value = unescape(name === 'options' ? encoded.replaceAll('+', ' ') : encoded)
     if (/^(ssl=(true|1)|requiressl=1)$/.test(`${name}=${value}`)) {
       // Unlike in libpq, this never weakens sslmode.
       if (!parameters.get('sslmode')?.startsWith('verify-')) parameters.set('sslmode', 'require')
-    } else parameters.set(name === 'database' ? 'dbname' : name, value)
+    } else parameters.set(mayBePassword ? UNPRINTABLE + name : name, value)
   }
   return Object.fromEntries(parameters)
+}
+
+interface Pair {
+  /** As it is written in the URL. */
+  readonly key: string
+  readonly name: string
+  readonly encoded: string
+  /** The whole pair may be the rest of a password with an unencoded `&` or `?`. */
+  readonly mayBePassword: boolean
+}
+
+function splitQuery(query: string): Pair[] {
+  const pairs: Pair[] = []
+  let followsSecret = false
+  for (const text of query.split('&').filter((each) => each !== '')) {
+    const [key, encoded] = splitAt('=', text)
+    const name = unescape(key).replace(/^database$/, 'dbname')
+    const mayBePassword: boolean = !PARAMETERS.has(name) && (followsSecret || name.includes('@'))
+    pairs.push({ key, name, encoded, mayBePassword })
+    followsSecret = mayBePassword || isSecret(name)
+  }
+  return pairs
+}
+
+function isSecret(name: string): boolean {
+  return `?${name}=`.search(SECRET_PARAMETERS) === 0
 }
 
 function splitAt(separator: string, text: string): [string, string] {
@@ -74,4 +99,23 @@ export function withoutPassword(url: string): string {
         : `${scheme}${user}:***${whole.slice(scheme.length + user.length + password.length)}`,
     )
     .replace(SECRET_PARAMETERS, '$1***')
+}
+
+/** A valid URL, with `***` for all that may be a secret. */
+export function printableUrl(url: string): string {
+  const [start, query] = splitAt('?', withoutPassword(url))
+  return query === '' ? start : `${start}?${splitQuery(query).map(printablePair).join('&')}`
+}
+
+function printablePair(pair: Pair): string {
+  if (pair.mayBePassword) return MASK
+  return `${pair.key}=${hasPrintableValue(pair) ? pair.encoded : MASK}`
+}
+
+function hasPrintableValue({ name, encoded }: Pair): boolean {
+  const parameter = PARAMETERS.get(name)
+  // An unknown parameter may be a misspelt `password`.
+  if (parameter === undefined || isSecret(name)) return false
+  if (!parameter.isPath || encoded === '' || encoded === 'system') return true
+  return isKnownPath(unescape(encoded))
 }

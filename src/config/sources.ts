@@ -122,7 +122,7 @@ function unexpandedErrors(given: RawSettings): ConfigError[] {
     .map(({ setting, value, syntax }) => ({
       path: formatPath(setting),
       from: given.from(setting),
-      found: describeFound(value),
+      found: describeFound(value, setting),
       allowed: refusalOf(syntax),
     }))
 }
@@ -238,7 +238,7 @@ function fromEnvironment(
         errors.push({
           path: 'leases',
           from,
-          found: describeFound(text),
+          found: describeFound(text, ['leases']),
           allowed: 'must be true or false',
         })
     } else if (!isFromKubernetes(name, text)) {

@@ -3,6 +3,7 @@
  * often on another line.
  */
 import type { ErrorCode } from 'yaml'
+import { syntaxMessage } from '../base/yaml-syntax.ts'
 
 /** The position of an error, and how to fix it. `line` and `col` start at 1. */
 export interface YamlError {
@@ -79,7 +80,7 @@ export function yamlErrorOf(text: string, reported: ParserError): YamlError {
       `line ${line} has a character with a special meaning in YAML; put quotes around the whole value`,
     )
   }
-  return here(`line ${line} is not valid YAML: ${message}`)
+  return here(`line ${line} is not valid YAML: ${syntaxMessage(reported)}`)
 }
 
 /** The next line with content below `number`, if it is indented deeper than the key on line `number`. */

@@ -48,7 +48,8 @@ export function resolveAliases(document: Document.Parsed, lines: LineCounter): v
   function resolve(node: unknown): unknown {
     if (!isNode(node)) return node
     if (isAlias(node)) {
-      const alias = `the alias *${node.source} in line ${lines.linePos(node.range?.[0] ?? 0).line}`
+      // Its name may be a password that begins with *.
+      const alias = `the alias in line ${lines.linePos(node.range?.[0] ?? 0).line}`
       const target = anchors.get(node.source)
       if (target === undefined)
         throw new Error(`${alias} must come after the value with its anchor`)

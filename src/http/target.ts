@@ -13,6 +13,7 @@
  * searched for in NFKC, because servers that convert to a Windows code page turn a full-width `／`
  * into `/`.
  */
+import { MASK } from '../base/secrets.ts'
 import { foldName } from './headers.ts'
 
 /** Why a request has no scope. `detail` tells the client the cause and the fix. */
@@ -50,13 +51,21 @@ export function withoutOrigin(target: string): string {
 }
 
 /**
- * The path of a target for display, without the query and lease ids, which are secret. Also redacts
- * the id in a misspelt path to the lease service.
+ * The path of a target for display, without the login, the query and lease ids, which are secret.
+ * Also redacts the id in a misspelt path to the lease service.
  */
 export function readablePath(target: string): string {
+  if (mayKeepLogin(target)) return `${/^\w+:\/\//.exec(target)?.[0] ?? ''}${MASK}`
   const path = withoutOrigin(target).replace(/[?#].*/s, '')
   if (!path.includes('leases/')) return path
   return path.replace(/(leases\/+)(?:[\w-]{24}){1,2}(?![\w-])/g, '$1…')
+}
+
+/** `withoutOrigin` removes a login only from a well-formed http or https URL. */
+function mayKeepLogin(target: string): boolean {
+  if (target.startsWith('/') || !target.includes('@')) return false
+  const host = authorityOf(target)?.split('@').at(-1)
+  return host === undefined || hostName(host) === undefined
 }
 
 /** Accepts origin-form, and absolute-form with http or https (RFC 9112, 3.2). Otherwise undefined. */

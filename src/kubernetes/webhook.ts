@@ -51,7 +51,7 @@ export async function startWebhook(settings: WebhookSettings, log: Log): Promise
   const requestTimeoutMs = settings.requestTimeoutMs ?? REQUEST_TIMEOUT_MS
   const certificate = await readPem(files).catch((error: unknown) => {
     if (!(error instanceof CertificateError)) throw error
-    throw new WebhookStartError(`--tls-${error.setting} ${error.message}`)
+    throw new WebhookStartError(`--tls-${error.setting}: ${error.message}`)
   })
   const metrics = createMetrics()
   metrics.expiresAt.set(expiryOf(certificate.cert))

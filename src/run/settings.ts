@@ -2,7 +2,7 @@
 import { hostname } from 'node:os'
 import { quoted } from '../base/shell.ts'
 import { MAX_DURATION_MS, formatDuration, parseDuration } from '../base/duration.ts'
-import { messageOf } from '../base/errors.ts'
+import { readFailureAt } from '../base/secrets.ts'
 import { readTextFile } from '../base/text-file.ts'
 import { parseToken } from '../base/token.ts'
 import { MAX_SCOPES, isKey, type ScopedToken } from '../client/headers.ts'
@@ -158,7 +158,7 @@ function firstKeyIn(file: string): string {
       .map((line) => line.trim())
     return lines.find((line) => line !== '' && !line.startsWith('#')) ?? ''
   } catch (error) {
-    refuse('keyFile', `cannot be read: ${messageOf(error)}`)
+    refuse('keyFile', readFailureAt(file, error))
   }
 }
 

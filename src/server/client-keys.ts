@@ -5,8 +5,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Conditions } from '../base/conditions.ts'
-import { codeOf, messageOf } from '../base/errors.ts'
+import { codeOf } from '../base/errors.ts'
 import { readRegularFile } from '../base/regular-file.ts'
+import { describePath, readFailure } from '../base/secrets.ts'
 import type { Config } from '../config/config.ts'
 import { digestOf, type ClientKeys } from '../http/permissions.ts'
 import { StartError } from './errors.ts'
@@ -28,7 +29,8 @@ export async function readClientKeys({ clients = [] }: Config): Promise<ClientKe
   for (const [i, { keyFile }] of clients.entries()) {
     if (keyFile === undefined) continue
     const { digests = [], error } = await readKeyFile(keyFile)
-    if (error !== undefined) throw new StartError(`clients[${i}].keyFile: ${keyFile} ${error}`)
+    if (error !== undefined)
+      throw new StartError(`clients[${i}].keyFile: ${describePath(keyFile, error)}`)
     keys.set(keyFile, digests)
   }
   return keys
@@ -40,11 +42,13 @@ export async function keyFileWarnings({ clients = [] }: Config): Promise<string[
   for (const [i, { keyFile }] of clients.entries()) {
     if (keyFile === undefined) continue
     const { digests, error } = await readKeyFile(keyFile)
-    const subject = `clients[${i}].keyFile: ${keyFile}`
+    const setting = `clients[${i}].keyFile`
     if (error !== undefined)
-      warnings.push(`${subject} ${error}. The proxy cannot start until this is fixed.`)
+      warnings.push(
+        `${setting}: ${describePath(keyFile, error)}. The proxy cannot start until this is fixed.`,
+      )
     else if (digests?.length === 0)
-      warnings.push(`${subject} has no key, so the client is refused.`)
+      warnings.push(`${setting}: ${keyFile} has no key, so the client is refused.`)
   }
   return warnings
 }
@@ -54,7 +58,7 @@ async function readKeyFile(path: string): Promise<KeyFile> {
     return parseKeys(await readRegularFile(path))
   } catch (error) {
     if (codeOf(error) === 'ENOENT') return { digests: [], error: 'does not exist' }
-    return { error: `cannot be read: ${messageOf(error)}` }
+    return { error: readFailure(error) }
   }
 }
 

@@ -3,9 +3,11 @@
  * follow the Service Binding specification and TLS Secrets. The files are read again for each connection,
  * because passwords and certificates rotate.
  */
+import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { codeOf } from '../base/errors.ts'
+import { describePath, readFailureAt } from '../base/secrets.ts'
 import { decodeText } from '../base/text-file.ts'
 import { StoreError } from '../core/store/store.ts'
 
@@ -17,13 +19,36 @@ export interface TlsFiles {
   readonly serverName?: string
 }
 
+/** Reads the file or folder that a setting refers to. Rejects with a `StoreError`. */
+export async function readSetting<T>(
+  setting: string,
+  path: string,
+  read: (path: string) => Promise<T>,
+): Promise<T> {
+  return read(path).catch((error: unknown) => {
+    throw unreadable(setting, path, error)
+  })
+}
+
+/** Keeps only the code of Node's error. As a cause, that error would carry the path. */
+function unreadable(setting: string, path: string, error: unknown): StoreError {
+  const message = `${setting} ${readFailureAt(path, error)}`
+  return Object.assign(new StoreError(message), { code: codeOf(error) })
+}
+
+/** The folder `store.secret` does not exist, or else has this problem. */
+export function invalidSecret(folder: string, problem: string): StoreError {
+  const cause = existsSync(folder) ? `${problem}. Correct the Secret` : 'does not exist'
+  return new StoreError(`store.secret: ${describePath(folder, cause, 'folder')}`)
+}
+
 /** Returns '' for a missing file. Strips trailing line breaks, which are usually accidental. */
 export async function readValue(folder: string, name: string): Promise<string> {
   try {
     return decodeText(await readFile(join(folder, name))).replace(/[\r\n]+$/, '')
   } catch (error) {
     if (codeOf(error) === 'ENOENT') return ''
-    throw new StoreError(`store.secret: ${String(error)}`, { cause: error })
+    throw unreadable('store.secret', join(folder, name), error)
   }
 }
 

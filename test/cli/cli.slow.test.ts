@@ -77,7 +77,10 @@ describe('check', () => {
       'frameworks/webdav',
       'frameworks/npm',
     ]) {
-      const file = join('config', `${name}.yaml`)
+      // The path of a secret is printed only if its folder exists.
+      const sample = readFileSync(join('config', `${name}.yaml`), 'utf8')
+      const file = join(directory, 'sample.yaml')
+      writeFileSync(file, sample.replaceAll('/run/secrets', directory))
       const loaded = loadConfig({ file, env: {}, flags: {} })
       assert.ok(loaded.ok)
       assert.deepEqual(effective(['--config', file]).config, loaded.config)
@@ -177,8 +180,8 @@ describe('check', () => {
     writeFileSync(file, JSON.stringify({ upstream, tls, routes: [{ path: '/a' }] }))
     const { status, stderr } = run(['check', '--config', file])
     assert.equal(status, 0)
-    assert.match(stderr, /tls\.key: nowhere\.key does not exist\. .*cannot start/)
-    assert.match(stderr, /upstream\.tls\.ca: nowhere\.crt does not exist/)
+    assert.match(stderr, /tls\.key: the file does not exist .*cannot start/)
+    assert.match(stderr, /upstream\.tls\.ca: the file does not exist/)
   })
 
   test('prints every error on stderr, one per line, and exits with 2', () => {

@@ -498,7 +498,7 @@ routes:
       `routes[1].mode|${path}:13:11|found "observed"`,
       `routes[1].scope|${path}:11:12|found "/jobs/{jbo}"`,
       `upstream.responseTimeout|${path}:7:20|found "0s"`,
-      `upstream.url|${path}:6:8|found "http://127.0.0.1:9000/api"`,
+      `upstream.url|${path}:6:8|value not shown`,
     ])
     const allowed = new Map(errors.map((error) => [error.path, error.allowed]))
     assert.match(
@@ -538,7 +538,7 @@ routes:
     assert.match(formatConfigError(error), /^upstream: must have keys: url, .* \(found a list/)
     assert.match(errorOf(load({ ...NEEDED, leases: 'some' })).allowed, /^must be true or false/)
     assert.equal(errorsOf(load('[1, 2]'))[0]?.found, 'found a list')
-    assert.equal(errorsOf(load('just text'))[0]?.found, 'found "just text"')
+    assert.equal(errorsOf(load('just text'))[0]?.found, 'value not shown')
   })
 
   test('a key at the wrong level is reported with the right one', () => {
@@ -711,8 +711,11 @@ describe('a store that replicas share', () => {
 
   test('a password in a URL is used, and never printed', () => {
     for (const [url, printed] of [
-      ['postgres://u:secret@db1,db2:1/x?a=b', 'postgres://u:***@db1,db2:1/x?a=b'],
-      ['postgres://db/x?user=u&password=secret&a=b', 'postgres://db/x?user=u&password=***&a=b'],
+      ['postgres://u:secret@db1,db2:1/x?user=b', 'postgres://u:***@db1,db2:1/x?user=b'],
+      [
+        'postgres://db/x?user=u&password=secret&port=1',
+        'postgres://db/x?user=u&password=***&port=1',
+      ],
       ['postgres://u@db/x?sslpassword=secret', 'postgres://u@db/x?sslpassword=***'],
     ] as const) {
       const loaded = postgres({ url })

@@ -172,9 +172,9 @@ test('a file past a limit is refused, and the limit is named', () => {
   assert.match(errorsOf(`- [${'1,'.repeat(1000)}]\n`.repeat(1000)), /YAML tokens/)
   assert.match(errorsOf(`${UPSTREAM}routes: ${'/a'.repeat(1001)}`), /at most 1000 segments/)
   assert.match(errorsOf(']'.repeat(3_000_000)), /:1:1\)/)
-  assert.match(errorsOf('log: &a { <<: *a }'), /alias \*a in line 1 must come after/)
+  assert.match(errorsOf('log: &a { <<: *a }'), /alias in line 1 must come after/)
   const wide = `x-a: &a [${'1,'.repeat(2000)}]\nx-b: [${'*a,'.repeat(2000)}]`
-  assert.match(errorsOf(wide), /alias \*a in line 2 exceeds the limit of 1000000 values/)
+  assert.match(errorsOf(wide), /alias in line 2 exceeds the limit of 1000000 values/)
   const merges = Array.from(
     { length: 60 },
     (_, i) => `x-${i + 1}: &a${i + 1} { <<: [*a${i}, *a${i}] }`,

@@ -606,7 +606,8 @@ describe('start and stop', () => {
     const missing = { cert: '/nowhere/tls.crt', key: '/nowhere/tls.key' }
     await assert.rejects(startOne(t, { certificate: missing }), (error) => {
       return (
-        error instanceof WebhookStartError && /--tls-cert \/nowhere\/tls\.crt/.test(error.message)
+        error instanceof WebhookStartError &&
+        /--tls-cert: the file does not exist/.test(error.message)
       )
     })
     const other = await makeCertificate(webhook.folder, 'other')

@@ -125,7 +125,7 @@ function readFlags(flags: InjectorFlags): Injector | { readonly errors: readonly
   }
   for (const name of pullSecrets) {
     if (!/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$/.test(name)) {
-      errors.push(`--image-pull-secret ${JSON.stringify(name)}: must be the name of a Secret`)
+      errors.push('--image-pull-secret: must be the name of a Secret')
     }
   }
   const resources = {

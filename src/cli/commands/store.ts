@@ -1,6 +1,7 @@
 /** The subcommands `store` and `restore`. Streams, signals and exit codes are left to the host. */
 import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
+import { containsLogin, MASK } from '../../base/secrets.ts'
 import type { Config } from '../../config/config.ts'
 import { formatToken, joinToken, MAX_PART, splitToken } from '../../base/token.ts'
 import { crashSettleMs } from '../../config/settle.ts'
@@ -168,7 +169,8 @@ async function runMigrate(host: Host, file: string | undefined, path: string) {
   if (config === undefined) return
   await withShared(host, config, async (to, store, events) => {
     if (!existsSync(path)) {
-      throw new StoreError(`there is no store ${path}; --from must name the file of the old proxy`)
+      const shown = containsLogin(path) ? MASK : path
+      throw new StoreError(`there is no store ${shown}; --from must name the file of the old proxy`)
     }
     const { store: from } = await openStore({ type: 'sqlite', path, create: false }, events)
     try {

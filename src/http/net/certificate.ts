@@ -9,6 +9,7 @@ import { createSecureContext } from 'node:tls'
 import { codeOf, messageOf } from '../../base/errors.ts'
 import type { Conditions } from '../../base/conditions.ts'
 import { readRegularFile } from '../../base/regular-file.ts'
+import { describePath, readFailure } from '../../base/secrets.ts'
 
 /** The paths of PEM files, or their contents. The names are those of the settings. */
 export interface Pem {
@@ -30,15 +31,18 @@ export interface ServerTls {
 
 const SETTINGS = ['cert', 'key', 'ca', 'clientCa'] as const
 
-/** A file cannot be used. `message` names it, and says why. */
+/** A file cannot be used. `message` says why, and contains the path if that may be shown. */
 export class CertificateError extends Error {
   override readonly name = 'CertificateError'
   /** The setting that names the file. */
   readonly setting: keyof Pem
+  /** Follows the file's path in a message. */
+  readonly reason: string
 
   constructor(setting: keyof Pem, path: string | undefined, reason: string) {
-    super(`${path} ${reason}`)
+    super(describePath(path ?? '', reason))
     this.setting = setting
+    this.reason = reason
   }
 }
 
@@ -109,7 +113,7 @@ function whyUnread(error: unknown): string {
     case 'EISDIR':
       return 'is a folder'
     default:
-      return `cannot be read: ${messageOf(error)}`
+      return readFailure(error)
   }
 }
 
@@ -155,6 +159,10 @@ export function watchPem<F extends Pem>(
       forgetAge()
       conditions.log.info({ event: 'certificate_read', file: subject }, 'the certificate changed')
     } catch (error) {
+      // These files were read before, so their paths are no secrets.
+      if (error instanceof CertificateError) {
+        error.message = `${files[error.setting]} ${error.reason}`
+      }
       const reason = messageOf(error)
       // A single failure may come from a file that was being written.
       if (reason === lastReason && reason !== loggedReason && !end.signal.aborted) {

@@ -1,6 +1,7 @@
 /** The settings: a Pod's, from its annotations, and the injector's, from its flags. */
 import * as z from 'zod'
 import { parseBoolean } from '../../base/boolean.ts'
+import { containsLogin } from '../../base/secrets.ts'
 import { cors, maxToken } from '../../config/access.ts'
 import { buffer } from '../../config/buffer.ts'
 import { nearest } from '../../config/errors.ts'
@@ -219,7 +220,7 @@ export function asksForFence(all: Texts, prefix: string): boolean {
   return asks(withoutPrefix(all, prefix))
 }
 
-/** Reads which fence a Pod asks for. Each error names the key, its value and what is valid. */
+/** Reads which fence a Pod asks for. Each error names the key and what is valid. */
 export function readAnnotations(
   all: Texts,
   prefix: string,
@@ -243,11 +244,15 @@ export function errorsInDefaults(defaults: Readonly<Record<string, string>>): st
   return parsed.error?.issues.map((issue) => describe(issue, defaults)) ?? []
 }
 
-/** The key, its value and what is valid. */
+/** These take the name of an object. People may paste its content instead. */
+const CAN_HOLD_SECRET = ['store-secret', 'store-ca', 'client-keys', 'config']
+
+/** The key, its value unless that may be a secret, and what is valid. */
 function describe({ path, message }: z.core.$ZodIssue, given: Readonly<Record<string, string>>) {
   const key = String(path[0])
   const value = given[key]
-  return `${key}${value === undefined ? '' : `: ${quote(value)}`}: ${message}`
+  const isQuoted = value !== undefined && !CAN_HOLD_SECRET.includes(key) && !containsLogin(value)
+  return isQuoted ? `${key}: ${quote(value)}: ${message}` : `${key}: ${message}`
 }
 
 /** The annotations that the injector reads, with the prefix removed. */

@@ -11,7 +11,7 @@ import {
   type YAMLError,
   type YAMLMap,
 } from 'yaml'
-import { parseSyntax } from '../../base/yaml-syntax.ts'
+import { parseSyntax, syntaxMessage } from '../../base/yaml-syntax.ts'
 import { isList, isMapping } from '../model/values.ts'
 import {
   MAX_ALIASED_LIST_BYTES,
@@ -47,7 +47,7 @@ export function parseYaml(typed: string, maxTokens = MAX_TOKENS): Syntax {
     spent += text.length
     text = indentContinuation(text, error)
   }
-  const reason = pastingError(typed.slice(...(first?.pos ?? []))) ?? first?.message.slice(0, 200)
+  const reason = pastingError(typed.slice(...(first?.pos ?? []))) ?? (first && syntaxMessage(first))
   throw new UnreadableError(`not valid YAML: ${reason}`, typed, first?.pos[0])
 }
 
@@ -100,7 +100,7 @@ export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
     if (isAlias(node)) {
       // An anchor's name may be reused, so only the first visit of a node resolves or sets it.
       const target = targets.get(node) ?? anchors.get(node.source)
-      if (target === undefined) throw fail(noAnchor(node.source), node)
+      if (target === undefined) throw fail(NO_ANCHOR, node)
       targets.set(node, target)
       return convert(target, depth)
     }
@@ -135,8 +135,8 @@ export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
   return convert(root, 0)
 }
 
-const noAnchor = (name: string) =>
-  `the alias *${name} has no anchor before it in its document (or in its item, in a List above ${MAX_ALIASED_LIST_BYTES / 1e6} MB)`
+/** Leaves out the name, which may be a password that begins with `*`. */
+const NO_ANCHOR = `an alias has no anchor before it in its document (or in its item, in a List above ${MAX_ALIASED_LIST_BYTES / 1e6} MB)`
 
 export function keyOf(key: Scalar.Parsed): string {
   return String(scalarOf(key, 'values'))

@@ -1,6 +1,6 @@
 import { createSecureContext, type ConnectionOptions } from 'node:tls'
 import { readRegularFile } from '../../base/regular-file.ts'
-import { findTlsFiles, readValue, type TlsFiles } from '../secret.ts'
+import { findTlsFiles, invalidSecret, readSetting, readValue, type TlsFiles } from '../secret.ts'
 import { StoreError } from '../../core/store/store.ts'
 
 /** All files are paths. They are read whenever a connection is made. */
@@ -40,8 +40,9 @@ async function readSecret(folder: string, given: TlsFiles): Promise<Access> {
   const scheme = tls.ca === undefined ? 'http' : 'https'
   const isWrong = (text: string) => !text.startsWith(scheme) || !URL.canParse(text)
   if (endpoints.length === 0 || endpoints.some(isWrong)) {
-    throw new StoreError(
-      `the file endpoints in ${folder} (store.secret) must have URLs such as ${scheme}://etcd-0:2379, separated by commas. Correct the Secret`,
+    throw invalidSecret(
+      folder,
+      `must have a file endpoints with URLs such as ${scheme}://etcd-0:2379, separated by commas`,
     )
   }
   const username = await readValue(folder, 'username')
@@ -72,12 +73,6 @@ async function readPem(setting: string, path: string): Promise<string> {
   throw new StoreError(`store.${setting} (${path}) is not a PEM file`)
 }
 
-async function read(setting: string, path: string): Promise<string> {
-  try {
-    return await readRegularFile(path)
-  } catch (error) {
-    throw new StoreError(`store.${setting} (${path}) cannot be read: ${String(error)}`, {
-      cause: error,
-    })
-  }
+function read(setting: string, path: string): Promise<string> {
+  return readSetting(`store.${setting}`, path, readRegularFile)
 }

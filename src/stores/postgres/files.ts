@@ -2,11 +2,12 @@
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { userInfo } from 'node:os'
-import { join, resolve } from 'node:path'
+import { isAbsolute, join, resolve } from 'node:path'
+import { MASK } from '../../base/secrets.ts'
 import { decodeText } from '../../base/text-file.ts'
 import { PARAMETERS, type ConnectionParameters } from '../../config/postgres-parameters.ts'
 import { parsePostgresUrl } from '../../config/postgres-url.ts'
-import { readValue } from '../secret.ts'
+import { invalidSecret, readSetting, readValue } from '../secret.ts'
 import { StoreError } from '../../core/store/store.ts'
 
 /** Undefined in a container whose user id has no entry in /etc/passwd. */
@@ -49,19 +50,28 @@ export async function readSecret(folder: string): Promise<ConnectionParameters> 
     ...(username !== undefined && { user: username }),
   }
   if (uri === undefined && parameters.host === undefined) {
-    throw new StoreError(
-      `the folder ${folder} (store.secret) has neither a file uri nor a file host. Correct the Secret`,
-    )
+    throw invalidSecret(folder, 'has neither a file uri nor a file host')
   }
   // Such a file holds either PEM or the name of the file that does.
   for (const name of ['sslrootcert', 'sslcert', 'sslkey', 'sslcrl'] as const) {
     const value = parameters[name]
     if (value === undefined || value === 'system') continue
-    parameters[name] = resolve(folder, value.includes('-----BEGIN') ? name : value)
+    parameters[name] = pathIn(folder, value.includes('-----BEGIN') ? name : value)
   }
   // After a change of the password, the URL may still hold the old one.
   const { password } = parameters
   return { ...parameters, ...readUrl(uri ?? 'postgres://'), ...(password && { password }) }
+}
+
+/** The name of a missing file may be a key in base64. In the folder, it would pass for a path. */
+function pathIn(folder: string, name: string): string {
+  const path = resolve(folder, name)
+  return isAbsolute(name) || existsSync(path) ? path : resolve(folder, MASK)
+}
+
+/** Unlike `readRegularFile`, this also reads a pipe. */
+export async function readText(path: string): Promise<string> {
+  return decodeText(await readFile(path))
 }
 
 /** Reads a section of the user's service file, or else of the system's. */
@@ -73,9 +83,8 @@ export async function readService(name: string): Promise<ConnectionParameters> {
     existsSync(system) && system,
   ]) {
     if (!file) continue
-    const lines = decodeText(await readFile(file))
-      .split('\n')
-      .map((line) => line.trim())
+    const text = await readSetting('the service file (PGSERVICEFILE)', file, readText)
+    const lines = text.split('\n').map((line) => line.trim())
     const start = lines.findIndex((line) => line.startsWith(`[${name}]`))
     if (start === -1) continue
     const parameters: Record<string, string> = {}
@@ -112,7 +121,7 @@ export async function readPassfile(
     throw new StoreError(`other users have access to the passfile ${file}. Give it the mode 0600`)
   }
   const unescape = (text = '') => text.replace(/\\(.)/g, '$1')
-  for (const line of decodeText(await readFile(file)).split(/\r?\n/)) {
+  for (const line of (await readText(file)).split(/\r?\n/)) {
     const columns = PASSFILE_LINE.exec(line)?.slice(1)
     if (columns === undefined) continue
     if (keys.every((key, i) => columns[i] === '*' || key.includes(unescape(columns[i])))) {

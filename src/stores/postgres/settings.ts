@@ -2,17 +2,16 @@
  * Turns the settings into the endpoints to connect to. As in libpq, the URL comes first, then the service
  * file, then the variables. All files are read for each connection, so that changes need no restart.
  */
-import { readFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
+import { containsLogin } from '../../base/secrets.ts'
 import {
   PARAMETERS,
   parameterErrors,
   type ConnectionParameters,
 } from '../../config/postgres-parameters.ts'
-import { decodeText } from '../../base/text-file.ts'
 import { isPort } from '../../config/postgres-url.ts'
-import { readSecret, readService, readUrl, systemUser } from './files.ts'
-import { findTlsFiles, type TlsFiles } from '../secret.ts'
+import { readSecret, readService, readText, readUrl, systemUser } from './files.ts'
+import { findTlsFiles, readSetting, type TlsFiles } from '../secret.ts'
 import { StoreError } from '../../core/store/store.ts'
 
 export interface PostgresSettings {
@@ -88,7 +87,8 @@ export async function readEndpoints(
   }
   parameters.sslmode = sslMode(parameters)
   if (passwordFile !== undefined) {
-    parameters.password = decodeText(await readFile(passwordFile)).replace(/\r?\n$/, '')
+    const text = await readSetting('store.passwordFile', passwordFile, readText)
+    parameters.password = text.replace(/\r?\n$/, '')
   }
   return toEndpoints(parameters, tls?.serverName)
 }
@@ -138,6 +138,10 @@ function toEndpoints(parameters: ConnectionParameters, serverName: string | unde
   }
   if (![1, hosts.length].includes(ports.length) || !ports.every(isPort)) {
     throw new StoreError('the parameter port (PGPORT) must have one port, or one for each host')
+  }
+  // A connection error would quote the host.
+  if (hosts.some((host, i) => !addresses?.[i] && !/^[/@]/.test(host) && containsLogin(host))) {
+    throw new StoreError('the parameter host (PGHOST) must be a host, without a user or a password')
   }
   const user = parameters.user || process.env['USER'] || systemUser()?.username
   if (user === undefined) throw new StoreError('PostgreSQL needs a user. Name one in the URL')

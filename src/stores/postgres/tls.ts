@@ -6,7 +6,9 @@ import { isIP } from 'node:net'
 import { join } from 'node:path'
 import tls from 'node:tls'
 import { readRegularFile } from '../../base/regular-file.ts'
+import { printablePath } from '../../base/secrets.ts'
 import type { ConnectionParameters } from '../../config/postgres-parameters.ts'
+import { readSetting } from '../secret.ts'
 import { homeFile } from './files.ts'
 import type { Endpoint } from './settings.ts'
 import { StoreError } from '../../core/store/store.ts'
@@ -17,6 +19,13 @@ const SYSTEM_BUNDLES = [
   '/etc/pki/tls/certs/ca-bundle.crt',
   '/etc/ssl/cert.pem',
 ]
+
+/** How errors name the settings. Each has several sources. */
+const CA = 'store.tls.ca or sslrootcert (PGSSLROOTCERT)'
+const CERT = 'store.tls.cert or sslcert (PGSSLCERT)'
+const KEY = 'store.tls.key or sslkey (PGSSLKEY)'
+const CRL = 'sslcrl (PGSSLCRL) or sslcrldir (PGSSLCRLDIR)'
+const SYSTEM_CA = 'SSL_CERT_FILE, SSL_CERT_DIR or NODE_EXTRA_CA_CERTS'
 
 export async function readTlsOptions(endpoint: Endpoint): Promise<tls.ConnectionOptions> {
   const { host, serverName, parameters } = endpoint
@@ -57,20 +66,20 @@ function tlsVersion(text: string | undefined): tls.SecureVersion | undefined {
 /** Undefined selects the certificates that Node trusts. */
 async function readRoots(root: string | undefined): Promise<string[] | undefined> {
   if (root === undefined) return undefined
-  if (root !== 'system') return readAll([root])
+  if (root !== 'system') return readAll(CA, [root])
   const { SSL_CERT_FILE, SSL_CERT_DIR, NODE_EXTRA_CA_CERTS } = process.env
   const bundle = SSL_CERT_FILE || SYSTEM_BUNDLES.find((file) => existsSync(file))
   const folders = SSL_CERT_DIR?.split(':').filter((folder) => existsSync(folder)) ?? []
-  const hashed = await Promise.all(folders.map((folder) => filesIn(folder, /\.[0-9]+$/)))
-  const roots = await readAll([bundle, NODE_EXTRA_CA_CERTS, ...hashed.flat()])
+  const hashed = await Promise.all(folders.map((folder) => filesIn(SYSTEM_CA, folder, /\.[0-9]+$/)))
+  const roots = await readAll(SYSTEM_CA, [bundle, NODE_EXTRA_CA_CERTS, ...hashed.flat()])
   return bundle === undefined ? [...tls.rootCertificates, ...roots] : roots
 }
 
 async function readRevocations({ sslcrl, sslcrldir }: ConnectionParameters): Promise<string[]> {
   const files = sslcrldir
-    ? [sslcrl, ...(await filesIn(sslcrldir, /\.r[0-9]+$/))]
+    ? [sslcrl, ...(await filesIn(CRL, sslcrldir, /\.r[0-9]+$/))]
     : [sslcrl || homeFile('.postgresql/root.crl')]
-  const pem = (await readAll(files)).join()
+  const pem = (await readAll(CRL, files)).join()
   // Node reads only the first list of each text.
   const lists = pem.match(/-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----/g)
   if (lists === null && (sslcrl || sslcrldir)) {
@@ -87,19 +96,22 @@ async function readClientCertificate(
   const cert = parameters.sslcert || homeFile('.postgresql/postgresql.crt')
   if (cert === undefined || parameters.sslcertmode === 'disable') return {}
   const key = parameters.sslkey || homeFile('.postgresql/postgresql.key')
-  if (key === undefined) throw new StoreError(`the certificate ${cert} (sslcert) needs sslkey`)
+  if (key === undefined)
+    throw new StoreError(`the certificate ${printablePath(cert)} (sslcert) needs sslkey`)
   return {
-    cert: await readRegularFile(cert),
-    key: await readRegularFile(key),
+    cert: await readSetting(CERT, cert, readRegularFile),
+    key: await readSetting(KEY, key, readRegularFile),
     passphrase: parameters.sslpassword,
   }
 }
 
-async function filesIn(folder: string, pattern: RegExp): Promise<string[]> {
-  const names = await readdir(folder)
+async function filesIn(setting: string, folder: string, pattern: RegExp): Promise<string[]> {
+  const names = await readSetting(setting, folder, (path) => readdir(path))
   return names.filter((name) => pattern.test(name)).map((name) => join(folder, name))
 }
 
-function readAll(files: readonly (string | undefined)[]): Promise<string[]> {
-  return Promise.all(files.flatMap((file) => (file ? [readRegularFile(file)] : [])))
+function readAll(setting: string, files: readonly (string | undefined)[]): Promise<string[]> {
+  return Promise.all(
+    files.flatMap((file) => (file ? [readSetting(setting, file, readRegularFile)] : [])),
+  )
 }

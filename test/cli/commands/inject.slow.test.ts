@@ -191,7 +191,7 @@ test('all wrong flags are reported at once, and nothing starts', async () => {
     /^--kubernetes-version latest: /,
     /^--prefix Not/,
     /^--image "--x": /,
-    /^--image-pull-secret "B\/c": must be the name of a Secret/,
+    /^--image-pull-secret: must be the name of a Secret/,
     /^--cpu-limit: "much": valid: a quantity above 0/,
     /^--memory-request: "1Gi": valid: at most memory-limit, which is 512Mi/,
   ]

@@ -141,7 +141,9 @@ describe('a wrong value is refused, and the message names the key, the value and
   for (const [key, value, valid] of cases) {
     test(`${key}: ${JSON.stringify(value)}`, () => {
       const reason = denial(podOf({ annotations: { [key]: value } }))
-      assert.ok(reason.includes(`fencing-proxy.io/${key}: ${JSON.stringify(value)}: `), reason)
+      const canHoldSecret = ['client-keys', 'store-secret', 'store-ca', 'config'].includes(key)
+      const next = canHoldSecret ? 'valid' : JSON.stringify(value)
+      assert.ok(reason.includes(`fencing-proxy.io/${key}: ${next}: `), reason)
       assert.match(reason, valid)
     })
   }

@@ -95,7 +95,7 @@ test('input past a limit is refused, with the limit and the line', () => {
     [`${'{"a":'.repeat(300)}1${'}'.repeat(300)}`, /limit of 200 levels/],
     ['a: &a [*a]', /limit of 200 levels/],
     [`- &a0 x\n${doubled}`, /limit of 750000 values/],
-    ['a: *b', /\*b has no anchor/],
+    ['a: *b', /an alias has no anchor/],
     ['x\n---\n'.repeat(100), /the rest of the input was not read/],
   ] as const) {
     assert.match(JSON.stringify(injectManifests(text, INJECTOR)), message)

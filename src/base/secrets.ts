@@ -1,0 +1,52 @@
+/**
+ * Keeps secrets out of messages. People paste a secret where its path belongs, and mistype URLs.
+ * So an error about a setting that can hold a secret names the setting and the cause, and does not
+ * quote the value.
+ */
+import { existsSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { getSystemErrorMap } from 'node:util'
+import { asError } from './errors.ts'
+
+/** Printed in place of a value. */
+export const MASK = '***'
+
+const NOT_SHOWN = 'the value must be a path, and is not shown because it may be a secret'
+
+/**
+ * Whether the file or its folder exists. Nothing else tells a path from a password. The folders `.`
+ * and `/` do not count, because a password is in one of them if it has no slash or begins with one.
+ */
+export function isKnownPath(path: string): boolean {
+  const folder = dirname(path)
+  return existsSync(path) || (/[^./]/.test(folder) && existsSync(folder))
+}
+
+export function printablePath(path: string): string {
+  return isKnownPath(path) ? path : MASK
+}
+
+/** Such as `/etc/tls.key does not exist`. The caller puts the setting's name before it. */
+export function describePath(path: string, problem: string, kind = 'file'): string {
+  return isKnownPath(path) ? `${path} ${problem}` : `the ${kind} ${problem} (${NOT_SHOWN})`
+}
+
+/** Why a file could not be read. Unlike Node's message, this does not contain the path. */
+export function readFailure(error: unknown): string {
+  const { code, errno = 0, message }: NodeJS.ErrnoException = asError(error)
+  return `cannot be read: ${getSystemErrorMap().get(errno)?.join(': ') ?? code ?? message}`
+}
+
+/** `readFailure`, followed by the path if that may be shown. */
+export function readFailureAt(path: string, error: unknown): string {
+  return `${readFailure(error)} (${isKnownPath(path) ? path : NOT_SHOWN})`
+}
+
+/**
+ * Detects a URL or a connection string with a login. This is only for settings that take no secret,
+ * whose errors do quote the value. It misses other secrets.
+ */
+export function containsLogin(text: string): boolean {
+  const beforeHost = text.slice(0, text.lastIndexOf('@') + 1)
+  return /\/\/|^[^/]*:/.test(beforeHost) || /password\s*=/i.test(text)
+}

@@ -1,0 +1,54 @@
+/** The settings that can hold a secret. `base/secrets.ts` has the rule for them. */
+import { printablePath } from '../base/secrets.ts'
+import { printableUrl } from './postgres-url.ts'
+import { isMapping } from './shape.ts'
+
+type Path = readonly PropertyKey[]
+
+/** Certificates count too, because one PEM text often contains a certificate and its key. */
+const FILES = [
+  'tls.cert',
+  'tls.key',
+  'tls.clientCa',
+  'upstream.tls.ca',
+  'upstream.tls.cert',
+  'upstream.tls.key',
+  'clients.keyFile',
+  'store.passwordFile',
+  'store.secret',
+  'store.tls.ca',
+  'store.tls.cert',
+  'store.tls.key',
+]
+
+/** Only `store.url` is valid with a login. */
+const URLS = ['upstream.url', 'store.url', 'store.endpoints', 'telemetry.otlp']
+
+/** Also true for the sections around such a setting, as in `store: URL`, and for the whole file. */
+export function canHoldSecret(path: Path): boolean {
+  const prefix = `${nameOf(path)}.`
+  return path.length === 0 || [...FILES, ...URLS].some((name) => `${name}.`.startsWith(prefix))
+}
+
+/** A copy of valid settings, in the form of the file, with `***` for all that may be a secret. */
+export function maskSecrets<T>(settings: T): T {
+  return mask(settings, []) as T
+}
+
+function mask(value: unknown, path: Path): unknown {
+  if (!canHoldSecret(path)) return value
+  if (Array.isArray(value)) return value.map((item) => mask(item, path))
+  if (isMapping(value)) {
+    const entries = Object.entries(value).map(([key, item]) => [key, mask(item, [...path, key])])
+    return Object.fromEntries(entries)
+  }
+  if (typeof value !== 'string') return value
+  const name = nameOf(path)
+  if (name === 'store.url') return printableUrl(value)
+  return FILES.includes(name) ? printablePath(value) : value
+}
+
+/** Leaves out the indexes of lists. */
+function nameOf(path: Path): string {
+  return path.filter((key) => typeof key === 'string').join('.')
+}
