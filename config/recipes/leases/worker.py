@@ -317,19 +317,24 @@ def _file_body(file, headers, cleanup):
         return body
     if "content-length" not in given:
         headers["Content-Length"] = str(body.length)
-    elif _is_plain(file):
-        body.length = int(given["content-length"])  # the file may have grown since
-    elif body.length != int(given["content-length"]):
+        return body
+    length = int(given["content-length"])
+    # A plain file may have grown since the caller measured it. But files in /proc measure 0.
+    if _is_plain(file) and length > 0:
+        body.length = length
+    elif body.length != length:
         raise ValueError(f"Content-Length is wrong: the file yields {body.length} bytes")
     return body
 
 
 def _is_stream(file):
     # The descriptor comes first, because gzip calls even a pipe seekable.
-    with suppress(AttributeError, OSError):
+    with suppress(Exception):  # a body needs only `read`, so other methods may fail in any way
         if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
             return True
-    with suppress(AttributeError):
+    if not hasattr(file, "seekable"):  # as in older versions of SpooledTemporaryFile and mmap
+        return not hasattr(file, "seek")
+    with suppress(Exception):
         return not file.seekable()
     return True
 

@@ -154,6 +154,14 @@ function failsAfter(change: (name: string) => void, message: RegExp): Case {
   }
 }
 
+function refusesLength(source: Source, variables: Variables): Case {
+  return async (t, start) => {
+    const { port, seen } = await startStandIn(t, status(200))
+    await fails(start(port, { FILE: await source(t), ...variables }), /Content-Length is wrong/)
+    assert.equal(seen.work.length, 0)
+  }
+}
+
 function grow(name: string): void {
   appendFileSync(name, 'more')
 }
@@ -253,13 +261,23 @@ export const PYTHON_UPLOADS: Cases = {
   'resends a large temporary file without a copy': resends(file(LARGE), LARGE, {
     OPEN: 'tempfile',
   }),
-
-  async "refuses a caller's length that would cut a gzip file short"(t, start) {
-    const { port, seen } = await startStandIn(t, status(200))
-    const FILE = await file(gzipSync(SMALL))(t)
-    await fails(start(port, { FILE, ...GZIP, LENGTH: '42' }), /Content-Length is wrong/)
-    assert.equal(seen.work.length, 0)
-  },
+  'resends a memory-mapped file': resends(file(SMALL), SMALL, { OPEN: 'mmap' }),
+  'streams a reader whose other methods fail': streams(file(SMALL), SMALL, {
+    OPEN: 'only readable',
+  }),
+  "refuses a caller's length that would cut a gzip file short": refusesLength(
+    file(gzipSync(SMALL)),
+    { ...GZIP, LENGTH: '42' },
+  ),
+  "refuses a caller's length that would empty a file in /proc": refusesLength(
+    () => Promise.resolve('/proc/version'),
+    { LENGTH: '0' },
+  ),
+  "resends a plain file up to the caller's length": resends(
+    file(`${SMALL}more`),
+    SMALL,
+    OWN_LENGTH,
+  ),
 
   async 'resends a file after a refusal that closes a TLS connection during the upload'(t, start) {
     const { pem, variablesFor } = await prepareTls(t)

@@ -2,6 +2,7 @@
 
 import gzip
 import io
+import mmap
 import os
 import pathlib
 import tempfile
@@ -24,6 +25,19 @@ def temporary_copy(path):
     return file
 
 
+def mapped(path):
+    with open(path, "rb") as file:
+        return mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+
+
+class OnlyReadable(io.FileIO):
+    def fileno(self):
+        raise NotImplementedError
+
+    def seekable(self):
+        raise io.UnsupportedOperation
+
+
 OPEN = {
     "plain": lambda path: without_temporary_folder(open(path, "rb")),
     "offset": lambda path: after_first_line(open(path, "rb")),
@@ -35,6 +49,8 @@ OPEN = {
     "text offset": lambda path: after_first_line(open(path, encoding="utf-8")),
     "BytesIO": lambda path: without_temporary_folder(io.BytesIO(path.read_bytes())),
     "StringIO": lambda path: io.StringIO(path.read_text("utf-8")),
+    "mmap": mapped,
+    "only readable": OnlyReadable,
     "tempfile": lambda path: without_temporary_folder(temporary_copy(path)),
 }
 
