@@ -9,7 +9,7 @@
 import { parseJson, readText } from '../client/body.ts'
 import { isObject } from '../client/refusal.ts'
 import { pause } from '../client/timers.ts'
-import { periodOf } from '../client/timing.ts'
+import { backoffMs, periodOf } from '../client/timing.ts'
 import type { LeaseGroup } from '../client/types.ts'
 
 const MAX_RELEASE_MS = 60_000
@@ -17,10 +17,10 @@ const NOTICE_AFTER_MS = 3_000
 const POLL_MS = 50
 
 /**
- * The client pauses for up to two seconds between attempts. With this time beyond a lease's end, it
- * still reaches a proxy that has returned just before. That proxy has restarted the lease's TTL.
+ * The client's longest pause, plus a second for one attempt. With this time beyond a lease's end,
+ * it still reaches a proxy that has returned just before. That proxy has restarted the lease's TTL.
  */
-const LAST_ATTEMPT_MS = 2_500
+const LAST_ATTEMPT_MS = backoffMs(Infinity, 0) + 1_000
 
 export class UnreleasedLeases {
   /** By encoded lease id: until when its release is worth waiting for, by `performance.now()`. */

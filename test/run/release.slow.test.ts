@@ -70,7 +70,7 @@ describe('a run whose release fails', { timeout: 240_000, concurrency: 4 }, () =
     )
     const run = startRun(t, url, [], 'exit 7')
     await until(() => seen.length > 0)
-    backAt = performance.now() + 9_900
+    backAt = performance.now() + 9_700
     await run.exits(7)
     assert.doesNotMatch(run.stderr, NOT_RELEASED)
   })
