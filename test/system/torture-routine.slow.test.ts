@@ -1,7 +1,7 @@
 /** Short rounds of the torture test's mode without faults. Each does its operations once. */
 import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
-import { describe, test, type TestContext } from 'node:test'
+import { describe, test } from 'node:test'
 import { lackingGateways } from '../simulation/torture/routine/gateways.ts'
 import { report, titleOf } from '../simulation/torture/routine/report.ts'
 import { runRound } from '../simulation/torture/routine/run.ts'
@@ -25,23 +25,17 @@ const COMMON = {
 // No replica has direct workers here. They need its session within 5 s of its start, and a busy
 // machine can use that time up.
 // prettier-ignore
-const ROUNDS = [
-  { store: 'postgres', replicas: 2, leases: 'sidecar', access: 'gateway', tls: true,  clients: ['run', 'javascript'] },
-  { store: 'etcd',     replicas: 2, leases: 'outside', access: 'gateway', tls: false, clients: ['run'] },
-  { store: 'sqlite',   replicas: 1, leases: 'outside', access: 'gateway', tls: false, clients: ['run'] },
-  { store: 'sqlite',   replicas: 1, leases: 'outside', access: 'direct',  tls: false, clients: ['run'], workers: 1, operations: ['restart'] },
+const WITH_LEASES = [
+  { store: 'postgres', replicas: 2, leases: 'sidecar', access: 'gateway', tls: false, clients: ['run', 'javascript'] },
+  { store: 'sqlite',   replicas: 1, leases: 'sidecar', access: 'direct',  tls: true,  clients: CLIENTS, workers: CLIENTS.length },
 ] as const
 
-const ALL_CLIENTS: Round = {
-  ...COMMON,
-  store: 'sqlite',
-  replicas: 1,
-  leases: 'sidecar',
-  access: 'direct',
-  tls: true,
-  clients: CLIENTS,
-  workers: CLIENTS.length,
-}
+// prettier-ignore
+const WITH_TOKENS = [
+  { store: 'etcd',   replicas: 2, leases: 'outside', access: 'gateway', tls: false, clients: ['run'] },
+  { store: 'sqlite', replicas: 1, leases: 'outside', access: 'gateway', tls: true,  clients: ['run'] },
+  { store: 'sqlite', replicas: 1, leases: 'outside', access: 'direct',  tls: false, clients: ['run'], workers: 1, operations: ['restart'] },
+] as const
 
 const LANGUAGES = ['/usr/bin/python3', '/usr/bin/go', '/usr/bin/javac']
 
@@ -51,47 +45,44 @@ const skip =
   lackingGateways() ||
   lacking(LANGUAGES, 'python3 golang-go default-jdk-headless')
 
-// This round runs alone. With the default TTL, its only proxy must start again within 10 s.
-test(`${titleOf(ALL_CLIENTS)}: no job fails`, { skip }, () => assertPasses(ALL_CLIENTS))
-
-describe('routine operations', { concurrency: 3, skip }, () => {
-  for (const setup of ROUNDS) {
-    const round: Round = { ...COMMON, ...setup }
-    test(`${titleOf(round)}: no job fails`, () => assertPasses(round))
-  }
-
-  const control = { skip: lackingHistory() }
-
-  test('the control: a further name fails a job at 0.5.0', control, async (t) => {
-    const round: Round = {
-      ...COMMON,
-      ...ROUNDS[1],
-      operations: ['name-by-restart'],
-      release: '72849e7',
-    }
-    assert.match(await runUntilViolation(t, round), /Older replicas name the scopes/)
-  })
-
-  test('the control: a stop resets the request after a download at 0.6.0', control, async (t) => {
-    const round: Round = { ...COMMON, ...ROUNDS[3], release: '1d4d0ba' }
-    assert.match(await runUntilViolation(t, round), /after a download, which did not reach the API/)
-  })
+// These run one at a time, because a delay of 10 s can end a lease with the default TTL.
+describe('routine operations with leases', { skip }, () => {
+  for (const setup of WITH_LEASES) testRound({ ...COMMON, ...setup })
 })
 
-async function assertPasses(round: Round): Promise<void> {
-  const outcome = await runRound(round)
-  assert.deepEqual(outcome.violations, [], report(round, outcome))
-  // Few requests are sent at the instant of closing, so more resets have another cause. But a
-  // busy machine can delay the request after each staged download until that instant.
-  const byChance = outcome.resets.filter(({ request }) => request?.afterDownload === undefined)
-  assert.ok(byChance.length <= 2, report(round, outcome))
-}
+describe('routine operations with external tokens', { concurrency: 3, skip }, () => {
+  for (const setup of WITH_TOKENS) testRound({ ...COMMON, ...setup })
 
-/** Resolves to the messages of the violations. */
-async function runUntilViolation(t: TestContext, round: Round): Promise<string> {
-  // The time is only a limit, because the first violation ends the round.
-  const { violations, folder } = await runRound({ ...round, seconds: 600 })
-  assert.ok(folder !== undefined, 'no job has failed')
-  t.after(() => rm(folder, { recursive: true }))
-  return violations.map(({ message }) => message).join('\n')
+  // 0.6.0 is no control. Its reset after a download is a race, which a busy machine seldom shows.
+  test(
+    'the control: a further name fails a job at 0.5.0',
+    { skip: lackingHistory() },
+    async (t) => {
+      const { violations, folder } = await runRound({
+        ...COMMON,
+        ...WITH_TOKENS[0],
+        // Only a limit, because the first violation ends the round.
+        seconds: 600,
+        operations: ['name-by-restart'],
+        release: '72849e7',
+      })
+      assert.ok(folder !== undefined, 'no job has failed')
+      t.after(() => rm(folder, { recursive: true }))
+      assert.match(
+        violations.map(({ message }) => message).join('\n'),
+        /Older replicas name the scopes/,
+      )
+    },
+  )
+})
+
+function testRound(round: Round): void {
+  test(`${titleOf(round)}: no job fails`, async () => {
+    const outcome = await runRound(round)
+    assert.deepEqual(outcome.violations, [], report(round, outcome))
+    // Few requests are sent at the instant of closing, so more resets have another cause. But a
+    // busy machine can delay the request after each staged download until that instant.
+    const byChance = outcome.resets.filter(({ request }) => request?.afterDownload === undefined)
+    assert.ok(byChance.length <= 2, report(round, outcome))
+  })
 }

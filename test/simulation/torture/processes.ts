@@ -96,7 +96,7 @@ export function watched<Child extends ChildProcess>(child: Child): Child {
 /** Raises the priority of a new process, if the system allows that. It usually requires root. */
 export function prioritize({ pid }: ChildProcess): void {
   try {
-    if (pid !== undefined) setPriority(pid, constants.priority.PRIORITY_HIGH)
+    if (pid !== undefined) setPriority(pid, constants.priority.PRIORITY_ABOVE_NORMAL)
   } catch {
     // The process keeps the normal priority, which is enough on a quiet machine.
   }

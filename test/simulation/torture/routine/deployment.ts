@@ -60,8 +60,9 @@ export async function deploy(t: Lifetime, round: Round, folder: string, append: 
       ...address,
       socket: hasGateway && round.replicas === 1 ? holdSocket(t, address.port) : undefined,
       cli,
-      // With the default TTL, a start may take 10 s at most, also among busy workers and tests.
-      hasPriority: true,
+      // Only this proxy can renew its leases, so it must start within 10 s among busy workers. No
+      // other gets priority, because a stop that always runs first hides its races with workers.
+      hasPriority: round.store === 'sqlite' && round.leases === 'sidecar',
       env: ENV,
       folder,
       store,

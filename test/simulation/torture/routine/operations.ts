@@ -22,11 +22,11 @@ export const PERFORM: Record<Operation, (targets: Targets) => Promise<unknown>> 
   prune,
 }
 
-/** Staged jobs prolong a stop. So once each client has had its restart, most stops have none. */
+/** Staged jobs prolong a stop. So once each client has had its restart, only half have them. */
 function restart(targets: Targets, sidecar: Sidecar): Promise<void> {
   const { round, history, deployment, endpoints, random } = targets
   const perform = () => deployment.restart(sidecar)
-  const isStaged = random.chance(0.25) || clientsWithoutRestart(round, history).length > 0
+  const isStaged = random.chance(0.5) || clientsWithoutRestart(round, history).length > 0
   if (!isStaged) return perform()
   // A gateway is the only endpoint.
   const endpoint = endpoints[deployment.sidecars.indexOf(sidecar)] ?? endpoints[0]
