@@ -7,6 +7,7 @@ import net from 'node:net'
 import tls from 'node:tls'
 import pg from 'pg'
 import { codeOf } from '../../base/errors.ts'
+import { containsLogin } from '../../base/secrets.ts'
 import { authenticationCheck, findPassword } from './auth.ts'
 import { ConnectError, explain, TlsError } from './errors.ts'
 import { formatServers, isUnixSocket, type Endpoint } from './settings.ts'
@@ -63,11 +64,21 @@ export async function loginAtAny<T>(
   })
   const first = await Promise.any(results).catch((error: unknown) => {
     const errors: unknown[] = error instanceof AggregateError ? error.errors : [error]
-    const reasons = endpoints.map((each, i) => `${formatServers([each])}: ${explain(errors[i])}`)
+    const reasons = endpoints.map(
+      (each, i) => `${formatServers([each])}: ${explainLogin(each, errors[i])}`,
+    )
     throw new ConnectError(`cannot use PostgreSQL at ${reasons.join('; ')}`, errors)
   })
   closeAll(first.abort)
   return first.value
+}
+
+/** The server quotes the user and the database, which a typo may turn into `db&password=x`. */
+function explainLogin({ user, database }: Endpoint, error: unknown): string {
+  if (error instanceof pg.DatabaseError && [user, database].some(containsLogin)) {
+    return `the server's error (SQLSTATE ${error.code}) is not shown, because the user or database name seems to contain a password. Check the URL, PGUSER and PGDATABASE`
+  }
+  return explain(error)
 }
 
 /** The modes `prefer` and `allow` try TLS first, then plain text. As in libpq, Unix sockets have no TLS. */

@@ -84,14 +84,10 @@ for (const release of RELEASES) {
     const root = path.join(cli, '../..')
     const isFirst = release === '05c7c57'
 
-    test(`the configurations of ${release} mean the same`, async (t) => {
-      const folder = await temporaryFolder(t)
-      const copy = `${folder}/sample.yaml`
+    test(`the configurations of ${release} mean the same`, () => {
       for (const file of filesIn(`${root}/config`, '.yaml')) {
-        // The path of a secret is printed only if its folder exists.
-        writeFileSync(copy, read(file).replaceAll('/run/secrets', folder))
         const check = (...paths: string[]) =>
-          [CLI, cli].map((each) => outputOf(each, 'check', '--config', copy, ...paths))
+          [CLI, cli].map((each) => outputOf(each, 'check', '--config', file, ...paths))
         const [now, old] = check().map((text): unknown => parse(text))
         assertIncludes(now, old, file)
         if (!file.includes('/frameworks/')) continue

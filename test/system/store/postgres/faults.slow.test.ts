@@ -53,6 +53,18 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
   }
   const waiting = () => server.sql(COMMITS)
 
+  test('a refused login does not quote a user or database name that contains a password', async (t) => {
+    const reasonFor = (end: string) =>
+      refusal(join(t, { url: server.url + end, schema: newName() }))
+    for (const end of ['&password=Zq7x', '?user=a?password=Zq7x', '?dbname=postgres://a:Zq7x@b']) {
+      const reason = await reasonFor(end)
+      assert.doesNotMatch(reason, /Zq7x/)
+      assert.match(reason, new RegExp(`${server.port}: .*SQLSTATE (3D000|28000)`))
+    }
+    assert.match(await reasonFor('?dbname=jobs'), /database "jobs" does not exist/)
+    assert.match(await reasonFor('?user=a@b'), /role "a@b" does not exist/)
+  })
+
   test('four replicas that raise the same 60 scopes in random order never wait for each other in a circle', async (t) => {
     const settings = newSettings()
     const replicas = await Promise.all(Array.from({ length: 4 }, () => join(t, settings)))
