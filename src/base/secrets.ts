@@ -17,9 +17,18 @@ const NOT_SHOWN = 'the value must be a path, and is not shown because it may be 
  * Whether the file or its folder exists. Nothing else tells a path from a password. The folders `.`
  * and `/` do not count, because a password is in one of them if it has no slash or begins with one.
  */
-export function isKnownPath(path: string): boolean {
+function isKnownPath(path: string): boolean {
   const folder = dirname(path)
   return existsSync(path) || (/[^./]/.test(folder) && existsSync(folder))
+}
+
+/**
+ * Whether the file or its first folder exists, such as `/run` for `/run/secrets/key`. The printed
+ * configuration uses this wider rule, because it is often loaded on another machine.
+ */
+export function isLikelyPath(path: string): boolean {
+  const firstFolder = /^[./]*[^./][^/]*\//.exec(path)?.[0]
+  return existsSync(firstFolder ?? path)
 }
 
 export function printablePath(path: string): string {

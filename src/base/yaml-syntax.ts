@@ -21,6 +21,8 @@ export function* parseSyntax(
   yield* parser.end()
 }
 
+const MAX_MESSAGE_LENGTH = 200
+
 /** The parser's message, without the text that it quotes. That text may be a password. */
 export function syntaxMessage({ code, message }: { code: ErrorCode; message: string }): string {
   if (code === 'TAG_RESOLVE_FAILED') {
@@ -28,5 +30,6 @@ export function syntaxMessage({ code, message }: { code: ErrorCode; message: str
   }
   if (code === 'BAD_DQ_ESCAPE') return 'Invalid escape sequence'
   if (code === 'BAD_DIRECTIVE') return 'Unsupported directive'
-  return code === 'UNEXPECTED_TOKEN' ? message.replace(/\b: .*/s, '') : message
+  const reason = code === 'UNEXPECTED_TOKEN' ? message.replace(/\b: .*/s, '') : message
+  return reason.slice(0, MAX_MESSAGE_LENGTH)
 }

@@ -35,7 +35,7 @@ import { explain, storeType, valueAt } from './explain.ts'
 import { legacy } from './legacy.ts'
 import { HEADER_NAME, parseScope } from './pattern.ts'
 import { hasOwnScope, optionalRoutes, routes, scopeOf, statuses } from './routes.ts'
-import { maskSecrets } from './secrets.ts'
+import { hasPossibleSecrets, maskSecrets } from './secrets.ts'
 import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
 import { SIDECAR_VARIABLE } from './shutdown-delay.ts'
 import { gather, type Sources } from './sources.ts'
@@ -61,7 +61,13 @@ export type Route = Config['routes'][number]
 export type FileSettings = z.input<typeof Settings>
 
 export type Loaded =
-  | { readonly ok: true; readonly config: Config; readonly settings: FileSettings }
+  | {
+      readonly ok: true
+      readonly config: Config
+      readonly settings: FileSettings
+      /** Whether `settings` masks anything but the passwords in `store.url`. */
+      readonly hasPossibleSecrets: boolean
+    }
   | { readonly ok: false; readonly errors: readonly ConfigError[] }
 
 /**
@@ -90,9 +96,12 @@ export function loadConfig(sources: Sources): Loaded {
       ...(routesReplacedBy !== undefined && { routesReplacedBy }),
       ...(sources.env[SIDECAR_VARIABLE] === 'true' && { isSidecar: true }),
     },
-    // Computed on demand, because it is only used for display.
+    // Computed on demand, because they are only used for display.
     get settings() {
       return maskSecrets(z.encode(schema, settings))
+    },
+    get hasPossibleSecrets() {
+      return hasPossibleSecrets(z.encode(schema, settings))
     },
   }
 }

@@ -3,7 +3,7 @@
  * `postgres://fence@db1:5432,db2:5433/fence`.
  */
 import { unescape } from 'node:querystring'
-import { isKnownPath, MASK } from '../base/secrets.ts'
+import { isLikelyPath, MASK } from '../base/secrets.ts'
 import { PARAMETERS, UNPRINTABLE, type ConnectionParameters } from './postgres-parameters.ts'
 
 /** Scheme, user, password, hosts, database, parameters. */
@@ -64,7 +64,7 @@ interface Pair {
   readonly key: string
   readonly name: string
   readonly encoded: string
-  /** The whole pair may be the rest of a password with an unencoded `&` or `?`. */
+  /** The whole pair may be secret: `password:x`, or the rest of a password with `&` or `?`. */
   readonly mayBePassword: boolean
 }
 
@@ -74,7 +74,7 @@ function splitQuery(query: string): Pair[] {
   for (const text of query.split('&').filter((each) => each !== '')) {
     const [key, encoded] = splitAt('=', text)
     const name = unescape(key).replace(/^database$/, 'dbname')
-    const mayBePassword: boolean = !PARAMETERS.has(name) && (followsSecret || name.includes('@'))
+    const mayBePassword: boolean = !PARAMETERS.has(name) && (followsSecret || /[^\w.-]/.test(name))
     pairs.push({ key, name, encoded, mayBePassword })
     followsSecret = mayBePassword || isSecret(name)
   }
@@ -103,19 +103,22 @@ export function withoutPassword(url: string): string {
 
 /** A valid URL, with `***` for all that may be a secret. */
 export function printableUrl(url: string): string {
-  const [start, query] = splitAt('?', withoutPassword(url))
-  return query === '' ? start : `${start}?${splitQuery(query).map(printablePair).join('&')}`
+  const text = withoutPassword(url)
+  const [start, query] = splitAt('?', text)
+  const pairs = splitQuery(query)
+  return pairs.every(isPrintable) ? text : `${start}?${pairs.map(printablePair).join('&')}`
 }
 
 function printablePair(pair: Pair): string {
   if (pair.mayBePassword) return MASK
-  return `${pair.key}=${hasPrintableValue(pair) ? pair.encoded : MASK}`
+  return `${pair.key}=${isPrintable(pair) ? pair.encoded : MASK}`
 }
 
-function hasPrintableValue({ name, encoded }: Pair): boolean {
+function isPrintable({ name, encoded }: Pair): boolean {
+  if (isSecret(name)) return encoded === MASK
   const parameter = PARAMETERS.get(name)
   // An unknown parameter may be a misspelt `password`.
-  if (parameter === undefined || isSecret(name)) return false
+  if (parameter === undefined) return false
   if (!parameter.isPath || encoded === '' || encoded === 'system') return true
-  return isKnownPath(unescape(encoded))
+  return isLikelyPath(unescape(encoded))
 }

@@ -1,6 +1,6 @@
 /** The settings that can hold a secret. `base/secrets.ts` has the rule for them. */
-import { printablePath } from '../base/secrets.ts'
-import { printableUrl } from './postgres-url.ts'
+import { isLikelyPath, MASK } from '../base/secrets.ts'
+import { printableUrl, withoutPassword } from './postgres-url.ts'
 import { isMapping } from './shape.ts'
 
 type Path = readonly PropertyKey[]
@@ -45,7 +45,18 @@ function mask(value: unknown, path: Path): unknown {
   if (typeof value !== 'string') return value
   const name = nameOf(path)
   if (name === 'store.url') return printableUrl(value)
-  return FILES.includes(name) ? printablePath(value) : value
+  return FILES.includes(name) && !isLikelyPath(value) ? MASK : value
+}
+
+/** Whether `maskSecrets` masks anything but the passwords in `store.url`. */
+export function hasPossibleSecrets(value: unknown, path: Path = []): boolean {
+  if (!canHoldSecret(path)) return false
+  if (Array.isArray(value)) return value.some((item) => hasPossibleSecrets(item, path))
+  if (isMapping(value)) {
+    return Object.entries(value).some(([key, item]) => hasPossibleSecrets(item, [...path, key]))
+  }
+  if (typeof value !== 'string') return false
+  return mask(value, path) !== (nameOf(path) === 'store.url' ? withoutPassword(value) : value)
 }
 
 /** Leaves out the indexes of lists. */

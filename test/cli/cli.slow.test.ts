@@ -77,10 +77,7 @@ describe('check', () => {
       'frameworks/webdav',
       'frameworks/npm',
     ]) {
-      // The path of a secret is printed only if its folder exists.
-      const sample = readFileSync(join('config', `${name}.yaml`), 'utf8')
-      const file = join(directory, 'sample.yaml')
-      writeFileSync(file, sample.replaceAll('/run/secrets', directory))
+      const file = join('config', `${name}.yaml`)
       const loaded = loadConfig({ file, env: {}, flags: {} })
       assert.ok(loaded.ok)
       assert.deepEqual(effective(['--config', file]).config, loaded.config)

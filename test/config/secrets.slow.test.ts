@@ -270,6 +270,7 @@ describe('no output contains a secret in an invalid value', () => {
       [`${postgres.url}&password=${MARK}&${MARK}=1&${MARK}`]: 'no effect: .*password with &',
       [`${postgres.url}&sslpassword=${MARK}&ssl${MARK}`]: '^store.url: .* is unknown',
       [`${postgres.url}&passwd=${MARK}`]: 'no effect: passwd',
+      [`${postgres.url}&password:${MARK}`]: 'no effect',
       [`postgres://${address}?${MARK}@host/db`]: 'no effect',
     }
     for (const [url, expected] of Object.entries(cases)) {
@@ -346,7 +347,7 @@ test('commands report a misplaced secret with their usual exit codes, and withou
   )
   const url = `postgres://user:${MARK}@host/db`
   const cases: [args: string[], status: number, expected: string][] = [
-    [['check'], 0, 'only if the file or its folder exists'],
+    [['check'], 0, 'only if the file or its first folder exists'],
     [['serve'], 1, 'tls.key'],
     [['store', 'resume', '--generation', '1'], 1, 'store.passwordFile'],
     [['store', 'migrate', '--from', url], 1, '--from'],
@@ -395,4 +396,38 @@ test('the path of a missing secret is shown if its folder exists', async (t) => 
   const url = `${postgres.url}&sslrootcert=${key}`
   const stored = await outputOf(t, { ...base, store: { ...postgres, url } })
   assert.ok(stored.includes(`url: ${url}\n`) && stored.includes(`directory (${key})`), stored)
+})
+
+test('the printed configuration keeps a path whose first folder exists, but errors do not', async (t) => {
+  const { base, tls, folder, postgres } = await setUp(t)
+  for (const key of [join(folder, 'missing/key'), 'src/missing/key', './src/missing/key']) {
+    const output = await outputOf(t, { ...base, tls: { ...tls, key } })
+    assert.deepEqual(output.match(/.*missing\/key.*/g), [`  key: ${key}`])
+    const url = `${postgres.url}&sslrootcert=${key}`
+    const stored = await outputOf(t, { ...base, store: { ...postgres, url } })
+    assert.deepEqual(stored.match(/.*missing\/key.*/g), [`  url: ${url}`])
+  }
+  for (const start of ['/', '//', './', '../']) {
+    const key = `${start}${MARK}/${MARK}`
+    assertSafe(await outputOf(t, { ...base, tls: { ...tls, key } }), 'key: "\\*{3}"')
+  }
+})
+
+test('check has a note on possible secrets only if it has masked more than passwords', async (t) => {
+  const { base, folder, postgres } = await setUp(t)
+  const config = join(folder, 'fencing.json')
+  const withQuery = (query: string) => ({ store: { ...postgres, url: `${postgres.url}&${query}` } })
+  const cases: [settings: object, hasNote: boolean][] = [
+    [{ data: join(folder, '***') }, false],
+    [withQuery('password=a&sslpassword=b'), false],
+    [withQuery('application_name=***&'), false],
+    [withQuery('password=a&sslkey=b'), true],
+    [{ store: { ...postgres, passwordFile: MARK } }, true],
+  ]
+  for (const [settings, hasNote] of cases) {
+    await writeFile(config, JSON.stringify({ ...base, ...settings }))
+    const { status, output } = cli(['check', '--config', config])
+    assert.equal(status, 0, output)
+    assert.equal(output.includes('values that may be secrets'), hasNote, output)
+  }
 })

@@ -1,5 +1,4 @@
 /** `fencing-proxy check`: prints the effective configuration, or the scope of each path. */
-import { MASK } from '../../base/secrets.ts'
 import { checkWarnings, explainPaths, hasPassword, yamlOf } from '../output/check.ts'
 import { sanitize } from '../output/sanitize.ts'
 import type { Host } from '../host.ts'
@@ -35,17 +34,14 @@ export async function runCheck(
     const { checkDescription } = await import('./check-openapi.ts')
     await checkDescription(host, loaded.config, openapi, flags)
   } else if (paths.length === 0) {
-    const yaml = yamlOf(loaded.settings)
-    process.stdout.write(yaml)
-    const passwords = hasPassword(loaded.config) ? 1 : 0
-    const masks = yaml.split(MASK).length - 1
-    if (passwords > 0) host.say(PASSWORD_HIDDEN)
-    if (masks > passwords) host.say(OTHERS_HIDDEN)
+    process.stdout.write(yamlOf(loaded.settings))
+    if (hasPassword(loaded.config)) host.say(PASSWORD_HIDDEN)
+    if (loaded.hasPossibleSecrets) host.say(OTHERS_HIDDEN)
   } else for (const line of explainPaths(loaded.config, paths)) process.stdout.write(`${line}\n`)
 }
 
 const OTHERS_HIDDEN =
-  'values that may be secrets are printed as ***. The path of a key, certificate or password is printed only if the file or its folder exists'
+  'values that may be secrets are printed as ***. The path of a key, certificate or password is printed only if the file or its first folder exists, such as /run or /etc'
 
 const PASSWORD_HIDDEN =
   'the password in store.url is printed as ***. Keep it in a file instead, and name that in store.passwordFile'
