@@ -74,7 +74,7 @@ class PostgresStore implements SharedStore {
   #tries = 0
   #receivesNotifications = false
   #hasLoggedIn = false
-  /** The commits have logged in again, perhaps at another server than the reader. */
+  /** The commits had to repeat their login, so they may use another server than the reader. */
   #mayHaveMoved = false
 
   constructor(settings: PostgresSettings, events: StoreEvents) {
@@ -90,8 +90,14 @@ class PostgresStore implements SharedStore {
     this.#imported = new ImportedSeals(this.#reader, settings.schema)
   }
 
-  connect(): Promise<void> {
-    return this.#commits.open()
+  async connect(): Promise<void> {
+    try {
+      await this.#commits.open()
+    } catch (error) {
+      // The reader may have logged in at a server that the commits will never use.
+      this.#mayHaveMoved = true
+      throw error
+    }
   }
 
   async commit(commit: Commit): Promise<Committed | RefusedCommit> {
@@ -272,7 +278,7 @@ class PostgresStore implements SharedStore {
 
   async #onCommitLogin(client: pg.Client): Promise<void> {
     await this.#checkStandbys(client)
-    this.#mayHaveMoved = this.#hasLoggedIn
+    if (this.#hasLoggedIn) this.#mayHaveMoved = true
     this.#hasLoggedIn = true
   }
 

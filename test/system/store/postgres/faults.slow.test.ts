@@ -294,6 +294,24 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     assert.deepEqual(warnings, [])
   })
 
+  test('reads follow the commits if only the reader had logged in before a move', async (t) => {
+    const old = await startPostgres(t)
+    const next = await old.addStandby(true)
+    const url = `postgres://postgres@127.0.0.1:${old.port},127.0.0.1:${next.port}/postgres`
+    const { store } = open(t, { url, schema: newName() })
+    const connect = async () => store.connect?.()
+    await until(() => succeeds(store.read('/jobs/1')))
+    await old.sql('ALTER ROLE postgres SET default_transaction_read_only = on')
+    await refusal(connect())
+    await next.promote()
+    await next.sql('BEGIN READ WRITE; ALTER ROLE postgres RESET ALL; COMMIT')
+    await until(() => succeeds(connect()))
+    const a = new Replica(store)
+    await a.commit({ opens: '' })
+    await a.raise('/jobs/1', token('5'))
+    assert.equal((await store.read('/jobs/1'))?.mark, token('5'))
+  })
+
   test('a standby that is not synchronous is worth a warning', async (t) => {
     const primary = await startPostgres(t)
     await primary.addStandby(false)
