@@ -41,7 +41,7 @@ export async function resume(
     await refuseIfInUse(store, found.sessions, report)
     await store.halt('"store resume" has not finished')
   }
-  const { sessions, floor } = await store.inspect()
+  const { sessions } = await store.inspect()
   // No replica can commit now. But the upstream may still apply their writes, and the store may have lost its
   // record of them. A migration has no writes.
   const writers = sessions.filter((session) => !isMarker(session))
@@ -54,6 +54,8 @@ export async function resume(
     return undefined
   })
   const [highestMark] = await Promise.all([scan, sleep(waitMs)])
+  // A replica that noticed the loss during the wait has restored the floor that it knew.
+  const { floor } = await store.inspect()
   if (!(await store.resume(generation, sessions))) {
     throw new StoreError(
       'the store was resumed or replaced meanwhile, and is in use again. Check its generation. To resume once more, stop all replicas first',

@@ -33,6 +33,19 @@ test('a resume succeeds if it cannot read the marks, and says so', async () => {
   assert.equal((await store.inspect()).isHalted, false)
 })
 
+test('a resume is repeated if a replica restores its generation during the wait', async () => {
+  const store = new MemoryStore()
+  const restoreFloor = () => void store.halt('marks are lost', token('2.0'))
+  assert.equal((await resume(store, REQUEST, restoreFloor)).isRepeated, true)
+})
+
+test('a resume is not repeated if the first was interrupted during its wait', async () => {
+  const store = new MemoryStore()
+  const interrupt = () => assert.fail('interrupted')
+  await assert.rejects(resume(store, REQUEST, interrupt), /interrupted/)
+  assert.equal((await resume(store, REQUEST, ignore)).isRepeated, false)
+})
+
 for (const [whose, silenceMs, waitMs] of [
   ['the settings', 200, 200],
   ['a session', 10, 150],
