@@ -224,7 +224,7 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
   ],
   marks_lost: (facts) =>
     resume(
-      'If the proxy has only opened the wrong store, stop all proxies before the right one returns, and then start them with it. That is not enough if a shared store has already returned, or if a new owner has written meanwhile.',
+      'If the proxy has only opened the wrong store, stop all proxies before the right one returns, and bring it back. Then start them, but only if no new owner has written meanwhile, and no shared store has returned while one still ran.',
       facts,
     ),
   marks_lost_or_reset: (facts) =>

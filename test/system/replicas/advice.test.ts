@@ -73,7 +73,7 @@ for (const { name, skip, start } of LOSING_SERVERS) {
       const next = await fleet.join()
       assert.equal(await verdict(next, '50'), 409)
       assert.equal(await verdict(next, '1.51'), 200)
-      assert.match(output, /not enough if a shared store has already returned/)
+      assert.match(output, /only if .* no shared store has returned while one still ran/)
     })
 
     test(`a resume says that ${name} already had the generation, and advises a higher one`, async (t) => {
