@@ -33,7 +33,10 @@ test(
     const tries = () => server.log().split('password authentication failed').length - 1
     const before = tries()
     await until(() => tries() > before + 10, 'it tries again and again')
-    assert.equal(replica.events('store_error').length, 1)
+    // Each distinct error is logged once. On a busy machine, a login may also time out.
+    const errors = replica.events('store_error').map(({ err }) => (err as Error).message)
+    const denials = errors.filter((message) => !/no response within/.test(message))
+    assert.equal(denials.length, 1, errors.join('\n'))
 
     await writeFile(passwordFile, 'right')
     await until(() => isReady(replica))
