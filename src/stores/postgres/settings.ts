@@ -123,6 +123,11 @@ function sslMode(parameters: ConnectionParameters): string {
   throw new StoreError('sslmode=disable contradicts ssl, requiressl or sslnegotiation=direct')
 }
 
+/** Whether a URL with a login stands in place of a host. A socket's name may contain anything. */
+export function hostHasLogin(host: string): boolean {
+  return !/^[/@]/.test(host) && containsLogin(host)
+}
+
 function toEndpoints(parameters: ConnectionParameters, serverName: string | undefined): Endpoint[] {
   const addresses = parameters.hostaddr ? parameters.hostaddr.split(',') : undefined
   const hosts = parameters.host ? parameters.host.split(',') : (addresses ?? [''])
@@ -140,7 +145,7 @@ function toEndpoints(parameters: ConnectionParameters, serverName: string | unde
     throw new StoreError('the parameter port (PGPORT) must have one port, or one for each host')
   }
   // A connection error would quote the host.
-  if (hosts.some((host, i) => !addresses?.[i] && !/^[/@]/.test(host) && containsLogin(host))) {
+  if (hosts.some((host, i) => !addresses?.[i] && hostHasLogin(host))) {
     throw new StoreError('the parameter host (PGHOST) must be a host, without a user or a password')
   }
   const user = parameters.user || process.env['USER'] || systemUser()?.username

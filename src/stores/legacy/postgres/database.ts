@@ -19,6 +19,7 @@ import { query, readFence } from '../../postgres/session.ts'
 import {
   formatDatabase,
   formatServers,
+  hostHasLogin,
   readEndpoints,
   type Endpoint,
   type PostgresSettings,
@@ -77,6 +78,8 @@ function readAsReleased(url: string): ConnectionParameters | undefined {
       const [, host = '', port = ports[i] ?? ports[0]] = HOST_AND_PORT.exec(each) ?? []
       return { host: decodeURIComponent(host) || PGHOST?.split(',')[i], port: port || PGPORT }
     })
+    // The release never connected to such a host.
+    if (servers.every(({ host = '' }) => hostHasLogin(host))) return undefined
     return {
       host: servers.map(({ host }) => host).join(),
       port: servers.map(({ port }) => port).join(),
