@@ -100,7 +100,8 @@ async function outputOf(t: TestContext, file: object | string, env = {}): Promis
 
 async function served(t: TestContext, { upstream, tls, clients, store }: Config): Promise<string> {
   if (store.type === 'sqlite') {
-    return failureOf(startProxy(t, upstream.url, { upstream, tls, clients }))
+    const overrides = { tls, clients, ...(upstream.tls && { upstream: { tls: upstream.tls } }) }
+    return failureOf(startProxy(t, upstream.url, overrides))
   }
   const proxy = await startProxy(t, upstream.url, { store, shutdownTimeoutMs: 0 })
   await until(() => proxy.events('store_error').length > 0)

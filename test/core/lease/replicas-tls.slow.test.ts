@@ -35,7 +35,11 @@ async function startTwo(
     const overrides = {
       leases: {},
       store: { type: 'postgres', schema: 'fencing', sessionTtlMs: 5_000 },
-      tls: { cert: file, key: file.replace(/crt$/, 'key'), clientCa: clientCa?.file },
+      tls: {
+        cert: file,
+        key: file.replace(/crt$/, 'key'),
+        ...(clientCa && { clientCa: clientCa.file }),
+      },
     } as const
     const proxy = await startProxy(t, upstream.url, overrides, { store })
     proxies.push(proxy)

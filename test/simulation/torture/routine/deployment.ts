@@ -140,7 +140,7 @@ function settingsOf(
 ): Partial<FileSettings> {
   const { declare, responseTimeout, maxConnections, takeoverTimeout } = edits
   return {
-    tls: tls && { cert: tls.cert, key: tls.key },
+    ...(tls && { tls: { cert: tls.cert, key: tls.key } }),
     clientTimeout: undefined,
     shutdownTimeout: undefined,
     shutdownDelay: `${shutdownDelayMsOf(round)}ms`,
