@@ -7,7 +7,7 @@ export interface Verdict {
   readonly violations: readonly { readonly at: number; readonly message: string }[]
   /** Jobs that have failed by a reset at the instant of closing, which the promise excludes. */
   readonly resets: readonly Failure[]
-  /** Jobs without a wait that got no lease during a restart, which the promise also excludes. */
+  /** Jobs that start during a restart and do not wait for its end, which the promise also excludes. */
   readonly unstarted: readonly Failure[]
 }
 
@@ -17,6 +17,9 @@ const RESET =
 
 /** How the workers report that the proxy was unavailable. A lease that is held gets a 409. */
 const UNAVAILABLE = /^exit code 69:|LeaseUnavailableError|no lease: no usable response/
+
+/** How long `run --token` waits for a proxy that it has not reached yet. */
+const FIRST_CONNECTION_MS = 15_000
 
 /** A stop closes the idle connections this long after its signal. */
 const IDLE_CLOSE_MS = 1_000
@@ -44,7 +47,7 @@ export function check(history: readonly Entry[]): Verdict {
     if (it.kind !== 'failed') continue
     const hasArrived = arrived.has(it.request?.path)
     if (!hasArrived && isResetAtClosing(it, history)) resets.push(it)
-    else if (isStartDuringRestart(it, history)) unstarted.push(it)
+    else if (isStartDuringRestart(it, history) || hasNeverConnected(it, history)) unstarted.push(it)
     else violations.push({ at: it.at, message: describe(it, hasArrived) })
   }
   return { violations: violations.sort((a, b) => a.at - b.at), resets, unstarted }
@@ -81,6 +84,20 @@ function isStartDuringRestart(failure: Failure, history: readonly Entry[]): bool
   if (!lacksWait || hasOwned || !UNAVAILABLE.test(why)) return false
   return restartsOf(history).some(
     ({ signalledAt, readyAt }) => at >= signalledAt && startedAt <= readyAt,
+  )
+}
+
+/** Whether the first request of a `run` has found the port closed for all of its waiting time. */
+function hasNeverConnected(failure: Failure, history: readonly Entry[]): boolean {
+  const { at, job, which, request, why } = failure
+  if (request?.path.startsWith(`/${job}.1/`) !== true) return false
+  if (!/^status 502:.*ECONNREFUSED/.test(why) || at < request.sentAt + FIRST_CONNECTION_MS)
+    return false
+  return restartsOf(history).some(
+    (restart) =>
+      restart.which === which &&
+      request.sentAt >= restart.signalledAt - REPORT_MS &&
+      request.sentAt + FIRST_CONNECTION_MS <= restart.readyAt + REPORT_MS,
   )
 }
 

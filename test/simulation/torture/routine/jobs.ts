@@ -43,6 +43,9 @@ export interface Job {
 /** A request that is sent this soon after a response follows it straight. */
 const STRAIGHT_MS = 50
 
+/** The promise excludes larger uploads from Java, which can miss a stop's refusal. */
+const MAX_JAVA_UPLOAD_BYTES = 1_000_000
+
 export function drawJob(id: string, worker: Worker, random: Random, workplace: Workplace): Job {
   return {
     id,
@@ -50,17 +53,23 @@ export function drawJob(id: string, worker: Worker, random: Random, workplace: W
     endpoint: random.pick(workplace.endpoints),
     lock: workplace.locks.draw(random),
     keepsAlive: random.chance(0.5),
-    steps: drawSteps(random, workplace.round),
+    steps: drawSteps(random, workplace.round, worker),
     random,
   }
 }
 
-async function* drawSteps(random: Random, { times }: Round): AsyncGenerator<Step> {
+async function* drawSteps(
+  random: Random,
+  { times }: Round,
+  { client }: Worker,
+): AsyncGenerator<Step> {
   // Other jobs mostly wait for a slow request, so they seldom send just as a stop changes its phase.
   const isQuick = random.chance(0.3)
   const requests = random.between(1, isQuick ? 200 : 40)
   for (let i = 0; i < requests; i++) {
-    yield drawStep(random, isQuick ? QUICK_MS : times.longestRequestMs)
+    const step = drawStep(random, isQuick ? QUICK_MS : times.longestRequestMs)
+    const maxBytes = client === 'java' && step.kind === 'upload' ? MAX_JAVA_UPLOAD_BYTES : Infinity
+    yield { ...step, bytes: Math.min(step.bytes, maxBytes) }
     // A stop closes the connections that are idle for a second.
     if (random.chance(0.1)) await delay(random.between(0, 2_000))
   }

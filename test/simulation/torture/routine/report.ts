@@ -29,7 +29,7 @@ export function report(round: Round, outcome: Outcome): string {
   const lines = [
     `${titleOf(round)}:`,
     ...table(counts.set('marks pruned', pruned)),
-    `Jobs without a wait that got no lease during a restart: ${unstarted.length}`,
+    `Jobs that started during a restart, and did not wait for its end: ${unstarted.length}`,
     `Resets at the instant of closing: ${resets.length}`,
     ...resets.map((reset) => `  ${describe(reset, false)}`),
   ]
