@@ -3,7 +3,7 @@
  * `postgres://fence@db1:5432,db2:5433/fence`.
  */
 import { unescape } from 'node:querystring'
-import { isLikelyPath, MASK } from '../base/secrets.ts'
+import { containsLogin, isLikelyPath, MASK } from '../base/secrets.ts'
 import { PARAMETERS, UNPRINTABLE, type ConnectionParameters } from './postgres-parameters.ts'
 
 /** Scheme, user, password, hosts, database, parameters. */
@@ -103,7 +103,8 @@ export function withoutPassword(url: string): string {
 
 /** A valid URL, with `***` for all that may be a secret. */
 export function printableUrl(url: string): string {
-  const text = withoutPassword(url)
+  const path = PARTS.exec(url)?.[5] ?? ''
+  const text = withoutPassword(containsLogin(path) ? url.replace(path, `/${MASK}`) : url)
   const [start, query] = splitAt('?', text)
   const pairs = splitQuery(query)
   return pairs.every(isPrintable) ? text : `${start}?${pairs.map(printablePair).join('&')}`
@@ -118,7 +119,7 @@ function isPrintable({ name, encoded }: Pair): boolean {
   if (isSecret(name)) return encoded === MASK
   const parameter = PARAMETERS.get(name)
   // An unknown parameter may be a misspelt `password`.
-  if (parameter === undefined) return false
+  if (parameter === undefined || containsLogin(encoded)) return false
   if (!parameter.isPath || encoded === '' || encoded === 'system') return true
   return isLikelyPath(unescape(encoded))
 }

@@ -273,6 +273,9 @@ describe('no output contains a secret in an invalid value', () => {
       [`${postgres.url}&passwd=${MARK}`]: 'no effect: passwd',
       [`${postgres.url}&password:${MARK}`]: 'no effect',
       [`postgres://${address}?${MARK}@host/db`]: 'no effect',
+      [`postgres://fence@${address}/db;password=${MARK}`]: 'cannot use PostgreSQL',
+      [`${postgres.url}&application_name=a;password=${MARK}`]: 'application_name=',
+      [`${postgres.url}&dbname=postgres://user:${MARK}@host`]: 'dbname=',
     }
     for (const [url, expected] of Object.entries(cases)) {
       assertSafe(await outputOf(t, { ...base, store: { ...postgres, url } }), expected)
