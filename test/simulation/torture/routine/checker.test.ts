@@ -23,6 +23,7 @@ const JOB = {
   scope: 'backup',
   which: 1,
   lacksWait: true,
+  hasLease: true,
 } as const
 
 function resetAt(at: number, changes: Partial<SentRequest> = {}): Failure {
@@ -74,13 +75,18 @@ test('a job without a wait that gets no lease during a restart is counted apart'
     assert.deepEqual(countsOf([unavailableAt(at)]), { ...NONE, unstarted: 1 })
 })
 
-test('only the first request of a run may give up on a closed port, and only after 15 s', () => {
+test('only the first request of run --token may give up on a closed port, and only after 15 s', () => {
   const slowRestart: Entry[] = [...RESTART.slice(0, -1), { at: 27_000, kind: 'ready' }]
-  const isExcluded = (restart: Entry[], path: string, sentAt: number) => {
-    const failure = { ...resetAt(26_000, { path, sentAt }), why: 'status 502: ECONNREFUSED' }
+  const isExcluded = (restart: Entry[], path: string, sentAt: number, hasLease = false) => {
+    const failure = {
+      ...resetAt(26_000, { path, sentAt }),
+      hasLease,
+      why: 'status 502: ECONNREFUSED',
+    }
     return check([...restart, failure]).violations.length === 0
   }
   assert.equal(isExcluded(slowRestart, '/1.1.1/write', 10_900), true)
+  assert.equal(isExcluded(slowRestart, '/1.1.1/write', 10_900, true), false)
   assert.equal(isExcluded(slowRestart, '/1.1.2/write', 10_900), false)
   assert.equal(isExcluded(slowRestart, '/1.1.1/write', 11_100), false)
   assert.equal(isExcluded(RESTART, '/1.1.1/write', 10_900), false)

@@ -87,10 +87,10 @@ function isStartDuringRestart(failure: Failure, history: readonly Entry[]): bool
   )
 }
 
-/** Whether the first request of a `run` has found the port closed for all of its waiting time. */
+/** Whether the first request of `run --token` has found the port closed throughout its wait. */
 function hasNeverConnected(failure: Failure, history: readonly Entry[]): boolean {
-  const { at, job, which, request, why } = failure
-  if (request?.path.startsWith(`/${job}.1/`) !== true) return false
+  const { at, job, hasLease, which, request, why } = failure
+  if (hasLease || request?.path.startsWith(`/${job}.1/`) !== true) return false
   if (!/^status 502:.*ECONNREFUSED/.test(why) || at < request.sentAt + FIRST_CONNECTION_MS)
     return false
   return restartsOf(history).some(

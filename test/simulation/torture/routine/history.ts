@@ -41,6 +41,8 @@ export interface DoneJob extends JobFacts {
 export interface FailedJob extends JobFacts {
   readonly kind: 'failed'
   readonly hasOwned: boolean
+  /** False if the job uses an external token. */
+  readonly hasLease: boolean
   /** Undefined if the job has failed before its first request, or after its last. */
   readonly request: SentRequest | undefined
   readonly why: string

@@ -88,13 +88,14 @@ export async function runJob(job: Job, workplace: Workplace): Promise<void> {
     lacksWait: lock.lacksWait,
     startedAt: now(),
   }
+  const hasLease = lock.token === undefined
   const wroteAt: number[] = []
   let hasOwned = false
   let hasFailed = false
   // Only the first failure counts, because `run` also exits with an error after a failed request.
   const fail = (error: unknown, request?: SentRequest) => {
     if (hasFailed) append({ kind: 'exited', job: id, why: explain(error) })
-    else append({ kind: 'failed', ...facts, hasOwned, request, why: explain(error) })
+    else append({ kind: 'failed', ...facts, hasOwned, hasLease, request, why: explain(error) })
     hasFailed = true
   }
   const work = async (send: Send) => {
