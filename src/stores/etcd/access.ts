@@ -42,7 +42,7 @@ async function readSecret(folder: string, given: TlsFiles): Promise<Access> {
   if (endpoints.length === 0 || endpoints.some(isWrong)) {
     throw invalidSecret(
       folder,
-      `must have a file endpoints with URLs such as ${scheme}://etcd-0:2379, separated by commas`,
+      `has no valid file endpoints. That file must have URLs such as ${scheme}://etcd-0:2379, separated by commas`,
     )
   }
   const username = await readValue(folder, 'username')
