@@ -310,8 +310,9 @@ test('the file keeps to its size: the oldest entries of the most frequent event 
   assert.deepEqual(await scopesOf(history, { events: ['raised_by_hand'] }), ['/jobs/17'])
   const [newest, ...others] = await scopesOf(history, { limit: 1000 })
   assert.match(newest ?? '', /^\/9\/199\//)
-  assert.ok(others.length > 100, `${others.length}`)
-  assert.doesNotMatch(others.join(), /^\/0\//)
+  // The file has room for about 125 of them, and the last deletion can take a quarter.
+  assert.ok(others.length >= 90, `${others.length}`)
+  for (const scope of others) assert.match(scope ?? '', /^\/9\//)
 })
 
 test('entries are deleted when they are older than the retention time', async (t) => {
