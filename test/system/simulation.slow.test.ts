@@ -4,7 +4,7 @@ import { describe, test } from 'node:test'
 import { simulate, simulateFindings } from '../simulation/program/command.ts'
 import { DEFECTS } from '../simulation/program/defects.ts'
 import { DEFECTS as DEFECTS_IN_FINDINGS } from '../simulation/program/findings/defects.ts'
-import { FOUND_DEFECTS } from '../simulation/program/seeds.ts'
+import { FOUND_DEFECTS, FOUND_DEFECTS_IN_FINDINGS } from '../simulation/program/seeds.ts'
 
 test('fixed seeds break no rule, and a seed has the same history in any process', async () => {
   const first = 1_000 * Number(process.env['TEST_SEED'] ?? 1)
@@ -47,7 +47,8 @@ describe('the simulation finds a proxy with the defect', () => {
 describe('the claims about the findings fail for a proxy with the defect', () => {
   for (const defect of Object.keys(DEFECTS_IN_FINDINGS)) {
     test(defect, async () => {
-      const { code, output } = await simulateFindings('--defect', defect)
+      const seed = String(FOUND_DEFECTS_IN_FINDINGS[defect] ?? 1)
+      const { code, output } = await simulateFindings('--defect', defect, '--seed', seed)
       assert.equal(code, 1, output)
       assert.match(output, /^Seed \d+ breaks the claim: (?!the program does not fail)/m)
       assert.match(output, new RegExp(`--seed \\d+ --steps [\\d,]+ --defect ${defect} --trace`))
