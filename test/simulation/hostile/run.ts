@@ -138,6 +138,7 @@ class Attack {
     })
     try {
       this.#idleConnections = (await connectionsOf(this.#pid)).length
+      await Promise.race([this.#warmUp(), died])
       do {
         await Promise.race([this.#stretch(this.#random.between(...STRETCH_SECONDS)), died])
         await Promise.race([this.#check(), died])
@@ -152,6 +153,13 @@ class Attack {
       await writeFile(log, this.#program.lines.join('\n'))
       throw new Fault(this.#tell(cause instanceof Error ? cause.message : String(cause), log))
     }
+  }
+
+  /** The first write loads code. On a busy machine, that can take longer than the short timeouts. */
+  async #warmUp(): Promise<void> {
+    const ask = { path: '/jobs/warm-up', tls: this.#tls }
+    const isServed = async () => (await write(this.#program.port, 1, ask)).status === 200
+    await until(isServed, 'the program forwards a write')
   }
 
   async #stretch(seconds: number): Promise<void> {
