@@ -10,7 +10,7 @@ import { CLI } from '../../support/built.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
 import { releasedCli } from '../../support/releases.ts'
 
-/** The program of each build, by its name in the table. */
+/** The program of each build, by its name in the table, oldest first. */
 export const programs = async () => ({
   '0.3.0': await releasedCli('85e58d5'),
   '0.4.0': await releasedCli('3107613'),

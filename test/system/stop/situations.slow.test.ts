@@ -1,7 +1,10 @@
 /**
- * What a restart does to requests. Each situation runs against 0.3.0 to 0.6.0 and this build,
- * with five clients each. What any release completes, this build must complete, unless the situation
+ * What a restart does to requests. Each situation runs against the last release and this build,
+ * with five clients each. What a release completes, this build must complete, unless the situation
  * lists that client in `conflicts`.
+ *
+ * `STOP_RELEASES=all` adds the releases since 0.3.0. Their results are needed only after a change
+ * to the table, because `expected` fixes the results of this build.
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
@@ -266,7 +269,8 @@ const skip =
   lackingHistory() || lacking([...NGINX_FILES, '/usr/bin/curl'], `${NGINX_PACKAGES} curl`)
 
 describe('during a restart,', { skip }, async () => {
-  const builds = await programs()
+  const everyBuild = Object.entries(await programs())
+  const builds = process.env['STOP_RELEASES'] === 'all' ? everyBuild : everyBuild.slice(-2)
 
   for (const [name, situation] of Object.entries(SITUATIONS)) {
     for (const [setup, outcomes] of Object.entries(situation.expected)) {
@@ -278,7 +282,7 @@ describe('during a restart,', { skip }, async () => {
           t.diagnostic(`${build}: ${Object.values(found).join(' ')}`)
           return found
         }
-        const all = await Promise.all(Object.entries(builds).map(outcomesWith))
+        const all = await Promise.all(builds.map(outcomesWith))
         const now = all.at(-1) ?? assert.fail()
         const expected = CLIENTS.map((client, i) => {
           if (client === situation.mayComplete && now[client] === 'done') return 'done'
