@@ -1,4 +1,7 @@
-/** What users have copied from a release works unchanged with this build. */
+/**
+ * What users have copied from a release works unchanged with this build. A sample that several
+ * releases contain is tested once, with the newest of them. That release has passed these tests too.
+ */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -78,67 +81,83 @@ async function assertWorks(
   assert.equal((await lookUp(port, '/jobs/17')).status, 404)
 }
 
-for (const release of RELEASES) {
-  describe(`beside ${release}`, { skip: lackingHistory() }, async () => {
+function assertMeansTheSame(file: string, cli: string): void {
+  const check = (...paths: string[]) =>
+    [CLI, cli].map((each) => outputOf(each, 'check', '--config', file, ...paths))
+  const [now, old] = check().map((text): unknown => parse(text))
+  assertIncludes(now, old, file)
+  if (!file.includes('/frameworks/')) return
+  const writes = TARGETS.flatMap((target) => [`PUT ${target}`, `POST ${target}`])
+  const [scopes = [], oldScopes = []] = check(...writes).map((text) =>
+    text.replace(/refused.*/g, 'refused').split('\n'),
+  )
+  // An encoded slash is no longer ambiguous where no reading of the path has a route.
+  const expected = oldScopes.map((line, i) =>
+    line.includes('%2fb: 400 ambiguous') && scopes[i]?.includes(': 403 unmatched')
+      ? scopes[i]
+      : line,
+  )
+  assert.deepEqual(scopes, expected, file)
+}
+
+function assertPassesTheCheck(manifest: string): void {
+  const { status, stdout } = runNode([CLI, 'inject', 'check', '-f', '-'], {
+    input: outputOf(CLI, 'inject', '-f', manifest),
+  })
+  assert.equal(status, 0, stdout)
+}
+
+/** A release has each worker either as a file, or as a code block on one of these pages. */
+function workerIn(root: string, language: string, fileName = ''): string {
+  const file = `${root}/config/recipes/leases/${fileName}`
+  if (fileName !== '' && existsSync(file)) return read(file)
+  const pages = ['README.md', 'docs/leases.md', 'docs/workers/leases.md']
+    .map((page) => `${root}/${page}`)
+    .concat(filesIn(`${root}/src`, '.md'))
+    .filter(existsSync)
+    .map(read)
+    .join('\n')
+  return captures(pages, new RegExp(`recipe=lease-${language}\\n(.*?)^\`\`\`$`, 'gms')).join('')
+}
+
+describe('the samples of the releases', { skip: lackingHistory() }, async () => {
+  const seen = new Set<string>()
+  const isNew = (text: string) => {
+    if (seen.has(text)) return false
+    seen.add(text)
+    return true
+  }
+
+  for (const release of RELEASES.toReversed()) {
     const cli = await releasedCli(release)
     const root = path.join(cli, '../..')
-    const isFirst = release === '05c7c57'
+    const nameOf = (file: string) => `${path.relative(root, file)} of ${release}`
 
-    test(`the configurations of ${release} mean the same`, () => {
-      for (const file of filesIn(`${root}/config`, '.yaml')) {
-        const check = (...paths: string[]) =>
-          [CLI, cli].map((each) => outputOf(each, 'check', '--config', file, ...paths))
-        const [now, old] = check().map((text): unknown => parse(text))
-        assertIncludes(now, old, file)
-        if (!file.includes('/frameworks/')) continue
-        const writes = TARGETS.flatMap((target) => [`PUT ${target}`, `POST ${target}`])
-        const [scopes = [], oldScopes = []] = check(...writes).map((text) =>
-          text.replace(/refused.*/g, 'refused').split('\n'),
-        )
-        // An encoded slash is no longer ambiguous where no reading of the path has a route.
-        const expected = oldScopes.map((line, i) =>
-          line.includes('%2fb: 400 ambiguous') && scopes[i]?.includes(': 403 unmatched')
-            ? scopes[i]
-            : line,
-        )
-        assert.deepEqual(scopes, expected, file)
-      }
-    })
+    for (const file of filesIn(`${root}/config`, '.yaml')) {
+      if (isNew(read(file)))
+        test(`${nameOf(file)} means the same`, () => assertMeansTheSame(file, cli))
+    }
 
-    test(`the manifests of ${release} are injected, and pass the check`, () => {
-      for (const file of filesIn(`${root}/deploy/kubernetes`, '.yaml')) {
-        const { status, stdout } = runNode([CLI, 'inject', 'check', '-f', '-'], {
-          input: outputOf(CLI, 'inject', '-f', file),
-        })
-        assert.equal(status, 0, `${file}: ${stdout}`)
-      }
-    })
-
-    const pages = ['README.md', 'docs/leases.md', 'docs/workers/leases.md']
-      .map((page) => `${root}/${page}`)
-      .concat(filesIn(`${root}/src`, '.md'))
-      .filter(existsSync)
-      .map(read)
-      .join('\n')
-    // A release has each worker either as a file, or as a code block on one of these pages.
-    const recipe = (language: string, fileName = '') => {
-      const file = `${root}/config/recipes/leases/${fileName}`
-      if (fileName !== '' && existsSync(file)) return read(file)
-      return captures(pages, new RegExp(`recipe=lease-${language}\\n(.*?)^\`\`\`$`, 'gms')).join('')
+    for (const file of filesIn(`${root}/deploy/kubernetes`, '.yaml')) {
+      if (isNew(read(file)))
+        test(`${nameOf(file)} is injected, and passes the check`, () => assertPassesTheCheck(file))
     }
 
     for (const [language, command] of Object.entries(PROGRAMS)) {
       const needed = language === 'curl' ? ['curl', 'jq'] : command.slice(0, 1)
       const skip =
         process.env['CI'] !== 'true' && !needed.every(isInstalled) && `needs ${needed.join(', ')}`
-      test(`the ${language} worker of ${release} works`, { skip }, (t) =>
-        assertWorks(t, command, recipe(language, command.at(-1))),
-      )
+      const source = workerIn(root, language, command.at(-1))
+      if (isNew(source))
+        test(`the ${language} worker of ${release} works`, { skip }, (t) =>
+          assertWorks(t, command, source),
+        )
     }
 
     test(`the client of ${release} works`, (t) => {
-      const source = recipe('js').replace(/fencing-proxy.client/, `${root}/dist/client/client.js`)
-      return assertWorks(t, PROGRAMS.js, source, isFirst ? ['bare-tokens'] : [])
+      const client = `${root}/dist/client/client.js`
+      const source = workerIn(root, 'js').replace(/fencing-proxy.client/, client)
+      return assertWorks(t, PROGRAMS.js, source, release === '05c7c57' ? ['bare-tokens'] : [])
     })
-  })
-}
+  }
+})
