@@ -224,7 +224,7 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
   ],
   marks_lost: (facts) =>
     resume(
-      'If the proxy has only opened the wrong store, stop all proxies before the right one returns, and bring it back. Then start them, but only if no new owner has written meanwhile, and no shared store has returned while one still ran.',
+      'If the proxy has only opened the wrong store, stop all proxies before the right one returns, and bring it back. Start them once their last writes have settled, but only if no new owner has written meanwhile, and no shared store has returned while one still ran.',
       facts,
     ),
   marks_lost_or_reset: (facts) =>
