@@ -7,7 +7,6 @@ import net from 'node:net'
 import tls from 'node:tls'
 import pg from 'pg'
 import { codeOf } from '../../base/errors.ts'
-import { containsLogin } from '../../base/secrets.ts'
 import { authenticationCheck, findPassword } from './auth.ts'
 import { ConnectError, explain, TlsError } from './errors.ts'
 import { formatServers, isUnixSocket, type Endpoint } from './settings.ts'
@@ -73,10 +72,10 @@ export async function loginAtAny<T>(
   return first.value
 }
 
-/** The server quotes the user and the database, which a typo may turn into `db&password=x`. */
+/** The server quotes the user and the database, which a typo may turn into `me:x` or `db;pwd=x`. */
 function explainLogin({ user, database }: Endpoint, error: unknown): string {
-  if (error instanceof pg.DatabaseError && [user, database].some(containsLogin)) {
-    return `the server's error (SQLSTATE ${error.code}) is not shown, because the user or database name seems to contain a password. Check the URL, PGUSER and PGDATABASE`
+  if (error instanceof pg.DatabaseError && /[:=]/.test(user + database)) {
+    return `the server's error (SQLSTATE ${error.code}) is not shown, because the user or database name contains : or =, and so perhaps a password. Check the URL, PGUSER and PGDATABASE`
   }
   return explain(error)
 }

@@ -56,7 +56,14 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
   test('a refused login does not quote a user or database name that contains a password', async (t) => {
     const reasonFor = (end: string) =>
       refusal(join(t, { url: server.url + end, schema: newName() }))
-    for (const end of ['&password=Zq7x', '?user=a?password=Zq7x', '?dbname=postgres://a:Zq7x@b']) {
+    const ends = [
+      '&password=Zq7x',
+      ';pwd=Zq7x',
+      '?user=a%3AZq7x',
+      '?user=a?password=Zq7x',
+      '?dbname=postgres://a:Zq7x@b',
+    ]
+    for (const end of ends) {
       const reason = await reasonFor(end)
       assert.doesNotMatch(reason, /Zq7x/)
       assert.match(reason, new RegExp(`${server.port}: .*SQLSTATE (3D000|28000)`))
