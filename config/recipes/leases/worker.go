@@ -429,6 +429,9 @@ func (s *sharedFile) setAsBody(req *http.Request) error {
 	}
 	if req.ContentLength == 0 {
 		req.ContentLength = content.Size()
+	} else if req.ContentLength > 0 {
+		// The file may have grown since the caller measured it.
+		content = io.NewSectionReader(content, 0, req.ContentLength)
 	}
 	req.GetBody = func() (io.ReadCloser, error) {
 		if req.ContentLength == 0 {

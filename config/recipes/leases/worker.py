@@ -310,21 +310,34 @@ class _FileRange:
 def _file_body(file, headers, cleanup):
     """Return a _FileRange and add its length to `headers`, or return a stream's blocks."""
     given = {name.lower(): value for name, value in headers.items()}
-    if _is_stream(file) or "transfer-encoding" in given:
-        return _read_blocks(file)
-    body = _large_plain_range(file) or _copy(_read_blocks(file), cleanup)
-    if not isinstance(body, _FileRange):
+    body = _read_blocks(file)
+    if "transfer-encoding" in given:
         return body
+    if not _is_stream(file):
+        body = _large_plain_range(file) or _copy(body, cleanup)
     if "content-length" not in given:
-        headers["Content-Length"] = str(body.length)
+        if isinstance(body, _FileRange):
+            headers["Content-Length"] = str(body.length)
         return body
     length = int(given["content-length"])
+    if not isinstance(body, _FileRange):
+        return _within_length(body, length)
     # A plain file may have grown since the caller measured it. But files in /proc measure 0.
     if _is_plain(file) and length > 0:
         body.length = length
     elif body.length != length:
         raise ValueError(f"Content-Length is wrong: the file yields {body.length} bytes")
     return body
+
+
+def _within_length(blocks, length):
+    """Yield a stream's blocks. If it is too long, fail before the API has `length` bytes."""
+    rest = length
+    for block in blocks:
+        rest -= len(block)
+        if rest < 0 or (rest == 0 and any(blocks)):
+            raise ValueError(f"Content-Length is wrong: the stream yields over {length} bytes")
+        yield block
 
 
 def _is_stream(file):

@@ -237,6 +237,11 @@ const OPEN_FILES: Cases = {
   'resends a large file from its offset': resends(file(`head\n${LARGE}`), LARGE, OFFSET),
   'resends a large file that was replaced': resends(file(LARGE), LARGE, {}, replace),
   "resends a file with the caller's length": resends(file(SMALL), SMALL, OWN_LENGTH),
+  "resends a plain file up to the caller's length": resends(
+    file(`${SMALL}more`),
+    SMALL,
+    OWN_LENGTH,
+  ),
   "sends a pipe with the caller's length only once": streams(pipe(SMALL), SMALL, OWN_LENGTH),
   'sends gzip from a pipe only once': streams(pipe(gzipSync(SMALL)), SMALL, GZIP),
 }
@@ -273,10 +278,17 @@ export const PYTHON_UPLOADS: Cases = {
     () => Promise.resolve('/proc/version'),
     { LENGTH: '0' },
   ),
-  "resends a plain file up to the caller's length": resends(
-    file(`${SMALL}more`),
-    SMALL,
-    OWN_LENGTH,
+  "refuses a caller's length that would cut a pipe short": refusesLength(pipe('é'.repeat(100)), {
+    OPEN: 'utf-8',
+    LENGTH: '100',
+  }),
+  "refuses a caller's length that ends with a block of a longer pipe": refusesLength(
+    pipe('a'.repeat(8_193)),
+    { LENGTH: '8192' },
+  ),
+  "refuses a caller's length that would cut a streamed copy short": refusesLength(
+    file(gzipSync(LARGE)),
+    { OPEN: 'gzip, no disk', LENGTH: '42' },
   ),
 
   async 'resends a file after a refusal that closes a TLS connection during the upload'(t, start) {
