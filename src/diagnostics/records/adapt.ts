@@ -42,7 +42,7 @@ export function adapt(records: Evidence, earlier: Earlier, settings: RecordSetti
     if (hasNewUpstream) record.answers = undefined
     if (hasNewDigest) record.lastFencedAt = 0
     if (hasNewClients) {
-      forget(record, isForbidden)
+      forget(record, (one) => (isForbidden(one) ? one.count : 0))
       for (const writes of ofNames) writes.failed = writes.failed.filter((one) => !isForbidden(one))
     }
     record.mode = mode
@@ -54,13 +54,29 @@ function isForbidden({ result }: RecentWrite): boolean {
   return result === 'forbidden'
 }
 
-/** The new routes treat the example of this group differently. */
-export function forgetGroup(record: RouteRecord, group: RefusalGroup): void {
-  const { reason, example, count, since, until } = group
+/**
+ * Forgets the writes of a group whose example the new routes treat differently. Its count may
+ * include writes that an earlier reload has forgotten. So the last write of each `unchanged` group
+ * is kept, or it could be forgotten in their place.
+ */
+export function forgetGroup(
+  record: RouteRecord,
+  group: RefusalGroup,
+  unchanged: readonly RefusalGroup[] = [],
+): void {
   // Without a route, only writes with a token count. Those that were forwarded have the API's result.
-  const isAlike = (result: string) =>
+  const matches = ({ example, reason }: RefusalGroup, result: string) =>
     record.route === NO_ROUTE ? example.hasToken : result === reason
-  forget(record, (one) => isAlike(one.result) && one.until >= since && one.since <= until, count)
+  const kept = new Set(
+    unchanged.filter((other) => other.route === group.route && matches(other, group.reason)),
+  )
+  const countOutdated = ({ result, count, since, until }: RecentWrite) => {
+    if (!matches(group, result) || until < group.since || since > group.until) return 0
+    const ending = [...kept].filter((other) => other.until >= since && other.until <= until)
+    for (const other of ending) kept.delete(other)
+    return Math.max(0, count - ending.length)
+  }
+  forget(record, countOutdated, group.count)
 }
 
 /**
@@ -88,13 +104,13 @@ export function backdateUnrouted(record: RouteRecord, groups: readonly RefusalGr
 /** Forgets at most `limit` writes, because those of other groups may look alike. */
 function forget(
   record: RouteRecord,
-  isOutdated: (write: RecentWrite) => boolean,
+  countOutdated: (write: RecentWrite) => number,
   limit = Infinity,
 ): void {
   let left = limit
   function shorten<T extends RecentWrite>(writes: readonly T[]): T[] {
     return writes.flatMap((write) => {
-      const forgotten = isOutdated(write) ? Math.min(write.count, left) : 0
+      const forgotten = Math.min(countOutdated(write), left)
       left -= forgotten
       return forgotten < write.count ? [{ ...write, count: write.count - forgotten }] : []
     })

@@ -25,39 +25,41 @@ export function regroup(
   const isOld = (group: RefusalGroup) =>
     now - group.until > Math.min(settings.keepMs, refusals.isFull(group) ? NIGHTLY_MS : LISTED_MS)
   const old = new Set(refusals.all().filter(isOld))
+  const placed = refusals.take().map((group) => {
+    const isFixed = old.has(group) || group.route === OTHER_ROUTES
+    return { group, next: isFixed ? group : reclassify(group, settings) }
+  })
+  const unchanged = placed.filter(({ group, next }) => next === group).map(({ group }) => group)
   let hasNewRoute = false
-  for (const group of refusals.take()) {
-    if (old.has(group)) dropGroup(routes.of(group.route, group.isPass, group.until), group, true)
-    else if (place(routes, refusals, group, settings) && group.route === NO_ROUTE)
-      hasNewRoute = true
+  for (const { group, next } of placed) {
+    const recordOf = () => routes.of(group.route, group.isPass, group.until)
+    if (old.has(group)) dropGroup(recordOf(), group, true)
+    else if (next === group) refusals.add(group)
+    else {
+      if (!mayStillFail(group, settings)) forgetGroup(recordOf(), group, unchanged)
+      move(routes, refusals, group, next)
+      if (group.route === NO_ROUTE) hasNewRoute = true
+    }
   }
   if (hasNewRoute) backdateUnrouted(routes.of(NO_ROUTE, false, now), refusals.all())
 }
 
 /**
- * Lists the group where the settings put it. Its counts move too, so that a route's groups are among its writes.
- * Returns whether it has changed.
+ * Lists the group as `next`, or drops it. Its counts move too, so that a route's groups are among
+ * its writes.
  */
-function place(
+function move(
   routes: RouteRecords,
   refusals: RefusalTable,
   group: RefusalGroup,
-  settings: RecordSettings,
-): boolean {
-  const next = group.route === OTHER_ROUTES ? group : reclassify(group, settings)
-  if (next === group) {
-    refusals.add(group)
-    return false
-  }
-  const record = routes.of(group.route, group.isPass, group.until)
-  if (!mayStillFail(group, settings)) forgetGroup(record, group)
+  next: RefusalGroup | undefined,
+): void {
   if (next === undefined) {
-    dropGroup(record, group, hasUnlisted(group))
+    dropGroup(routes.of(group.route, group.isPass, group.until), group, hasUnlisted(group))
   } else {
     addCount(routes, group, -group.count)
     refusals.add({ ...next, route: addCount(routes, next, next.count).route })
   }
-  return true
 }
 
 /**

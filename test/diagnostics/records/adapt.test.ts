@@ -271,3 +271,22 @@ test('unlisted writes without a route are not forgotten while listed ones with a
   it.reload({ upstream, routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
   assert.equal(unroutedOf(it)?.severity, 'action')
 })
+
+test('a new route does not end the failures of another path, if a reload had forgotten some of its own', () => {
+  // With many later writes, the record has merged the earlier ones.
+  for (const later of [1, 100]) {
+    const it = new Recorded()
+    const refuse = (version: string, count: number) => {
+      for (let i = 0; i < count; i++) {
+        it.now += 1_000
+        it.record(`PUT /${version}/jobs/1`, 'unmatched', 'refused')
+      }
+    }
+    refuse('v2', 3)
+    it.reload(OTHER_API)
+    refuse('v3', 1)
+    refuse('v2', later)
+    it.reload({ ...OTHER_API, routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
+    assert.equal(unroutedOf(it)?.count, 1)
+  }
+})
