@@ -25,6 +25,7 @@ import {
   countOutcome,
   countRejection,
   countResult,
+  extendOutage,
   extendStreak,
 } from './route-record.ts'
 import { RefusalTable, routeKey } from './refusal-table.ts'
@@ -46,7 +47,6 @@ import {
   type RouteKey,
   type RouteRecord,
   type RefusalGroup,
-  type Streak,
 } from './types.ts'
 
 const MAX_LEASE_SENDERS = 5
@@ -87,7 +87,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   #since: number
   /** The settings that the records refer to. */
   #applied: RecordSettings
-  #unreachable: Streak | undefined
+  #unreachable: Records['unreachable']
   #respondedAt = 0
   #leases: LeaseRecord = { lastValidAt: 0, refusals: undefined, senders: [] }
   #lostMarks: LostMarks | undefined
@@ -182,7 +182,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       this.#unreachable = undefined
       this.hasChanged = true
     } else if (outcome.why === 'unreachable') {
-      this.#unreachable = extendStreak(this.#unreachable, describeCause(outcome.cause), this.#now())
+      this.#unreachable = extendOutage(this.#unreachable, describeCause(outcome.cause), this.#now())
       this.hasChanged = true
     }
   }

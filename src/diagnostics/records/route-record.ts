@@ -8,6 +8,7 @@ import {
   isLaterMinute,
   type Answers,
   type Mode,
+  type Records,
   type RouteKey,
   type RouteRecord,
   type SlowWrite,
@@ -101,6 +102,17 @@ export function addAnswers(known: Answers | undefined, more: Answers): Answers {
 
 export function extendStreak(streak: Streak | undefined, reason: string, now: number): Streak {
   return { count: (streak?.count ?? 0) + 1, since: streak?.since ?? now, until: now, reason }
+}
+
+export function extendOutage(
+  outage: Records['unreachable'],
+  reason: string,
+  now: number,
+): Records['unreachable'] {
+  const all = extendStreak(outage, reason, now)
+  const followsGap = outage !== undefined && now - outage.until > NIGHTLY_MS
+  if (!followsGap && outage?.afterGap === undefined) return all
+  return { ...all, afterGap: extendStreak(followsGap ? undefined : outage.afterGap, reason, now) }
 }
 
 /** Whether a write that ends `now` is slower than the last in the list, or has ended in a later minute. */

@@ -271,7 +271,12 @@ export function createSchema() {
     leasesDigest: text.optional(),
     routes: z.array(routeRecord),
     /** Requests that found no connection to the upstream, since its last response. */
-    unreachable: maybe(streak),
+    unreachable: maybe(
+      streak.extend({
+        /** If over 26 hours have passed between two of these requests: those after the last such gap. */
+        afterGap: streak.optional(),
+      }),
+    ),
     /** The time of that response, or 0. */
     respondedAt: time.optional(),
     /** By scope: when its owner has last written. */

@@ -87,6 +87,21 @@ test('a response at another replica with that upstream ends the finding, unless 
   assert.deepEqual(ofApi(it, asReleased(play(old, '200'))), [])
 })
 
+test('an outage of earlier days counts towards a new one, unless another replica got a response since', () => {
+  for (const [there, then, expected] of [
+    ['1s', 'unreachable', 'action'],
+    ['1s, 404', 'unreachable', 'warning'],
+    ['1s, 404', '2 x unreachable, 30s, unreachable', 'action'],
+  ] as const) {
+    const [it, other] = replicas()
+    play(it, '2 x unreachable')
+    play(other, there)
+    play(it, `27h, ${then}`)
+    assert.deepEqual(ofApi(it, other), [expected])
+    assert.deepEqual(ofApi(restart(it), other), [expected])
+  }
+})
+
 test("a response of another replica's former upstream does not end the finding", () => {
   const [it, other] = replicas(OTHER_API, {})
   play(it, '2 x unreachable, 30s, unreachable')

@@ -32,12 +32,14 @@ import { atReplica, nameRequest, nameRoute, nameWriter, type Described } from '.
 export function* judgeUnreachable(evidence: Recorded): Iterable<Finding> {
   const { reports, now } = evidence
   for (const { replica, records } of reports) {
-    const streak = records.unreachable
-    if (streak === undefined || !isRecent(streak.until, now)) continue
+    const outage = records.unreachable
+    if (outage === undefined || !isRecent(outage.until, now)) continue
     const alike = reports
       .map((other) => other.records)
       .filter(({ upstream }) => upstream === records.upstream)
     const lastResponseAt = latest(alike.map(respondedAt))
+    // A response at any replica has ended the failures of earlier days.
+    const streak = lastResponseAt > outage.since ? (outage.afterGap ?? outage) : outage
     // The same address may lead to another API at each replica, so a response there does not end a current outage.
     const isCurrent = hasLasted(streak) && now - streak.until < RESTART_MS
     if (!isCurrent && lastResponseAt > streak.until) continue
