@@ -4,18 +4,20 @@
  * The input is read twice, one object at a time. The first pass finds what has to change, and keeps
  * only outlines. The second one writes.
  */
-import { findBypasses, type Finding } from './audit/bypasses.ts'
+import { findBypasses, withChanges, type Finding } from './audit/bypasses.ts'
 import {
   Cluster,
   isFenced,
+  isOpen,
   labels,
   relate,
   targetOf,
+  type NetworkPolicy,
   type Relations,
   type Service,
 } from './audit/cluster.ts'
 import { formatDoubt } from './audit/doubts.ts'
-import { fixEgress, fixPolicy, fixService } from './audit/fixes.ts'
+import { fixEgress, fixPolicy, fixService, type PolicyChange } from './audit/fixes.ts'
 import { findDoubts } from './audit/relation-doubts.ts'
 import type { Denied } from './inject/denial.ts'
 import { decide } from './inject/patch.ts'
@@ -227,8 +229,7 @@ function fixObjects(cluster: Cluster, report: Report): Map<Place, Change[]> {
   }
   for (const policy of cluster.policies) {
     const { label, place } = policy
-    const found = fixPolicy(policy, relations)
-    const ours = found.filter(({ blocked }) => blocked.some(({ fence }) => takesOverName(fence)))
+    const ours = ownIngressChanges(policy, relations)
     for (const { added, removed, kept, blocked } of ours) {
       const instead = removed.length === 0 ? '' : ` instead of ${removed.join(', ')}`
       const why = `where clients of ${labels(blocked)} connect`
@@ -250,17 +251,31 @@ function fixObjects(cluster: Cluster, report: Report): Map<Place, Change[]> {
   return changes
 }
 
+/** The changes that `inject` makes to a policy's ingress rules. */
+function ownIngressChanges(policy: NetworkPolicy, relations: Relations): PolicyChange[] {
+  return fixPolicy(policy, relations).filter(({ blocked }) =>
+    blocked.some(({ fence }) => takesOverName(fence)),
+  )
+}
+
 /** Clients of a headless Service connect to the Pods directly, so changing the Service cannot reroute them. */
 function reportHeadless(service: Service, relations: Relations, report: Report): void {
   if (service.spec.clusterIP !== 'None') return
   const numbers = (service.spec.ports ?? []).map(({ port }) => port)
-  for (const { label, fence } of relations.podsOf(service).filter(isFenced)) {
+  for (const subject of relations.podsOf(service).filter(isFenced)) {
+    const { label, pod, fence } = subject
     const { openPort } = fence
     if (openPort === undefined || !numbers.includes(openPort) || !takesOverName(fence)) continue
-    const passed = `${label}: clients of the headless ${service.label} connect to port ${openPort} of the Pod itself, bypassing the fence`
+    const policies = relations
+      .policiesOf(subject)
+      .map((policy) => withChanges(policy, ownIngressChanges(policy, relations)))
+    const effect = isOpen(policies, pod, openPort)
+      ? 'bypassing the fence'
+      : `which a NetworkPolicy closes: they are cut off until they connect to port ${fence.entryPort}`
+    const problem = `${label}: clients of the headless ${service.label} connect to port ${openPort} of the Pod itself, ${effect}`
     const choices = report.unsteered.get(label)
-    if (choices === undefined) report.warnings.push(passed)
-    else report.reasons.push(`${passed}; ${choices}`)
+    if (choices === undefined) report.warnings.push(problem)
+    else report.reasons.push(`${problem}; ${choices}`)
   }
 }
 

@@ -99,7 +99,7 @@ export function runInjectCheck(inputs: readonly Input[], flags: InjectorFlags): 
   if (asking === 1) messages.push(`1 Pod or template asks for a fence: it gets ${later}`)
   if (asking > 1) messages.push(`${asking} Pods and templates ask for a fence: they get ${later}`)
   if (messages.length === 0) messages.push(nothingAsks(injector))
-  return { code: 0, output: [], messages: [...warnings, ...messages] }
+  return { code: 0, output: [], messages: [...warnings, ...messages, ...checked.unjudged] }
 }
 
 const INCOMPLETE = 'the audit is incomplete: what was not checked may bypass the fence'

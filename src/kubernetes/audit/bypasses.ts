@@ -88,7 +88,11 @@ export function findBypasses(cluster: Objects): Finding[] {
   return findings
 }
 
-function withChanges(policy: NetworkPolicy, changes: readonly PolicyChange[]): NetworkPolicy {
+/** The policy with its ingress rules fixed. */
+export function withChanges(
+  policy: NetworkPolicy,
+  changes: readonly PolicyChange[],
+): NetworkPolicy {
   const ingress = (policy.spec.ingress ?? []).map((rule, index) => {
     const change = changes.find(({ path }) => path.includes(index))
     return change === undefined ? rule : { ...rule, ports: [...change.value] }

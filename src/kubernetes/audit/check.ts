@@ -12,6 +12,7 @@ import { findBypasses, type Finding } from './bypasses.ts'
 import { Cluster, isFenced } from './cluster.ts'
 import type { Doubt } from './doubts.ts'
 import { findDoubts } from './relation-doubts.ts'
+import { describeUnjudgedPorts } from './unjudged.ts'
 
 export type Checked =
   | {
@@ -25,6 +26,8 @@ export type Checked =
       readonly warnings: readonly string[]
       /** What the audit could not follow. */
       readonly doubts: readonly Doubt[]
+      /** Lines about the apps' other open ports, which an approval does not cover. */
+      readonly unjudged: readonly string[]
     }
   | { readonly kind: 'unreadable'; readonly errors: readonly string[] }
 
@@ -56,5 +59,6 @@ export function checkManifests(inputs: readonly Input[], injector: Injector): Ch
     findings,
     warnings: cluster.notes,
     doubts: findDoubts(cluster),
+    unjudged: describeUnjudgedPorts(cluster),
   }
 }

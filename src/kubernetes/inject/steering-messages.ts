@@ -47,14 +47,17 @@ export function steeringWarning(
   const number = port.containerPort
   // The kubelet gives the folder to the fsGroup, and so every socket in it.
   const mode = typeof pod.spec.securityContext?.fsGroup === 'number' ? '0660' : '0666'
+  // A NetworkPolicy closes every port that it does not list.
+  const proxyPort = wanted.steering === 'same-port' ? number : wanted['proxy-port']
+  const keep = `keep open ${proxyPort}, ${wanted['admin-port']} and any other port that does not lead to the API`
   const remaining = {
-    'named-port': `port ${number} stays open on the Pod's own address: close it with a NetworkPolicy`,
+    'named-port': `port ${number} stays open on the Pod's own address: close it with a NetworkPolicy, and ${keep}`,
     redirect: redirectsInside
       ? 'connections from inside the Pod pass the fence, too, unless they come from user 65532'
       : 'connections from inside the Pod are not redirected, because the injector has --redirect-image',
     'same-port':
       wanted['app-socket'] === undefined
-        ? `the app listens on ${move.port} instead, which stays open unless a NetworkPolicy allows only ${number}, or the app listens on 127.0.0.1`
+        ? `the app listens on ${move.port} instead, which stays open unless it binds 127.0.0.1, or a NetworkPolicy closes it; ${keep}`
         : `the app must give its socket the mode ${mode}, or the sidecar cannot open it`,
     none: `no traffic reaches the fence yet: use targetPort ${OWN_PORT_NAME} in the Service`,
   }

@@ -1,17 +1,21 @@
 /** The policies decide whether a port of the Pod is a way around the fence. */
+import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { runInject, runInjectCheck } from '../texts.ts'
 import {
   API,
   assertApproved,
   assertFound,
   assertNotChecked,
   deployment,
+  FLAGS,
   NAMED,
   object,
   policy,
   service,
   SQLITE,
   template,
+  textOf,
   type Json,
 } from './workloads.ts'
 
@@ -75,4 +79,69 @@ test('the advice ends the finding about a port that does not serve the API', () 
   const others = [service('http'), policy(15080, 3000)]
   assertFound(/^second-port: .*a name .* such as ui$/m, withPort('web-ui', 3000), ...others)
   assertApproved(withPort('ui', 3000), ...others)
+})
+
+/** The lines that follow an approval. */
+function unjudged(...objects: Json[]): readonly string[] {
+  assertApproved(...objects)
+  return runInjectCheck(textOf(objects), FLAGS).messages.slice(1)
+}
+
+test('the verdict lists the open ports of the app that it has not judged', () => {
+  const pods = withPort('grpc', 9090)
+  const listed = [
+    'not judged: open port 9090 (grpc) of Deployment books; close any that accepts writes to the same data',
+  ]
+  assert.deepEqual(unjudged(pods, service('grpc'), service(9090), policy(15080, 9090)), listed)
+  assert.deepEqual(unjudged(pods, policy(15080, 9090)), listed)
+  assert.deepEqual(unjudged(pods, service('grpc'), policy(15080, 15081)), [])
+})
+
+test('the verdict lists a port that only a Service specifies', () => {
+  const objects = [withPort('metrics', 9100), service(7000), policy(15080, 9100, 7000)]
+  assert.match(
+    unjudged(...objects).join(),
+    /open ports 7000, 9100 \(metrics\) of Deployment books;/,
+  )
+})
+
+for (const steering of [
+  { steering: 'redirect' },
+  { 'app-socket': '/run/app/api.sock' },
+  { 'port-variable': 'PORT' },
+]) {
+  test(`with ${JSON.stringify(steering)}, the verdict lists only the app's further TCP port`, () => {
+    const udp = { name: 'dns', containerPort: 5353, protocol: 'UDP' }
+    const api = { ...API, ports: [...API.ports, { name: 'grpc', containerPort: 9090 }, udp] }
+    const mesh = { name: 'istio-proxy', image: 'proxyv2', ports: [{ containerPort: 15090 }] }
+    const pods = deployment(template({ ...steering, ...SQLITE }, { containers: [api, mesh] }))
+    const open = policy(9000, 9090, 5353, 15080, 15081, 15090)
+    assert.match(
+      unjudged(pods, service('http'), open).join(),
+      /^not judged: open port 9090 \(grpc\) of [^:]*$/,
+    )
+  })
+}
+
+test('inject says that clients of a headless Service are cut off if a policy closes their port', () => {
+  const headless = object('Service', {
+    selector: { app: 'books' },
+    clusterIP: 'None',
+    ports: [{ port: 9000 }],
+  })
+  const told = (annotations: Record<string, string>, strict: boolean, ...policies: Json[]) => {
+    const objects = [deployment(template({ ...annotations, ...SQLITE })), headless, ...policies]
+    const { code, messages } = runInject(textOf(objects), { ...FLAGS, strict })
+    return `${code} ${messages.filter((line) => line.includes('headless')).join()}`
+  }
+  const cutOff =
+    /^0 .* port 9000 of the Pod itself, which a NetworkPolicy closes: they are cut off until they connect to port 15080$/
+  assert.match(told(NAMED, false, policy(9000)), cutOff)
+  assert.match(told(NAMED, false, policy(15080)), cutOff)
+  assert.match(told(NAMED, false), /^0 .* bypassing the fence$/)
+  assert.match(told(NAMED, false, policy(9000, 15080)), /^0 .* bypassing the fence$/)
+  assert.match(
+    told({}, true, policy(9000)),
+    /^1 .* cut off .*; add fencing-proxy.io\/port-variable/,
+  )
 })

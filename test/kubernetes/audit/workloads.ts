@@ -63,7 +63,7 @@ const CALM = /no way around|nothing here asks/
 export function assertApproved(...objects: Json[]): void {
   const { code, output, messages } = runInjectCheck(textOf(objects), { ...FLAGS, strict: true })
   assert.deepEqual({ code, output }, { code: 0, output: '' })
-  assert.match(messages.join('\n'), /^[^\n]*no way around the fence was found$/)
+  assert.match(messages.join('\n'), /^.*no way around the fence was found(\nnot judged: .*)*$/)
 }
 
 /** Asserts that the audit fails, also if it is not strict. */

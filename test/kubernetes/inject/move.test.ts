@@ -47,7 +47,7 @@ describe('an app that takes its port from a variable', () => {
     assert.equal(readFence(pod)?.openPort, 15082, 'it is open on the Pod’s own address')
     assert.equal(
       warning,
-      'port http of app is fenced; the app listens on 15082 instead, which stays open unless a NetworkPolicy allows only 8080, or the app listens on 127.0.0.1',
+      'port http of app is fenced; the app listens on 15082 instead, which stays open unless it binds 127.0.0.1, or a NetworkPolicy closes it; keep open 8080, 15081 and any other port that does not lead to the API',
     )
   })
 

@@ -623,7 +623,7 @@ describe('metadata', () => {
     const { warning } = inject(podOf())
     assert.equal(
       warning,
-      "port http of app is fenced; port 8080 stays open on the Pod's own address: close it with a NetworkPolicy",
+      "port http of app is fenced; port 8080 stays open on the Pod's own address: close it with a NetworkPolicy, and keep open 15080, 15081 and any other port that does not lead to the API",
     )
   })
 
