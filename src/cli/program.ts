@@ -28,6 +28,11 @@ fence.settle: FENCING_PROXY_FENCE_SETTLE), else from the file, else the default.
 Exit codes: 0 success or a clean stop, 1 failure, 2 an error in the command line
 or the configuration.`
 
+const AFTER_SERVE_HELP = `
+A GET is not fenced, and can be sent twice. If your API writes by GET, add a
+route with methods: [GET] to the file, and leave out --declare and --scope.
+See docs/routes/writes-by-get.md.`
+
 /** The commands, as the help and the manual page list them. */
 const GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Main commands:': ['serve', 'run', 'status'],
@@ -107,6 +112,7 @@ function createProgram(host: Host): Command {
     .exitOverride()
     .configureOutput({ outputError: (message, write) => write(withoutOptionValue(message)) })
   withSettings(program.command('serve').description('run the proxy'))
+    .addHelpText('after', AFTER_SERVE_HELP)
     // `runServe` refuses them, with advice that commander's message lacks.
     .allowExcessArguments()
     .action(async (flags: SettingFlags, { args }: Command) => {

@@ -47,6 +47,7 @@ describe('help and version', () => {
       assert.match(stdout, new RegExp(`--${flag} <`))
     }
     assert.match(stdout, /--leases +grant leases/)
+    assert.match(stdout, /GET is not fenced.*sent twice.*methods: \[GET\]/s)
     const { settings } = effective(['--upstream', 'http://h', '--scope', '/a'])
     assert.ok(stdout.includes(`(default: ${settings.listen ?? ''})`))
     assert.ok(stdout.includes(`(default: ${settings.admin ?? ''})`))
