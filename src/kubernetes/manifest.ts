@@ -212,9 +212,13 @@ function displacesPullSecrets(before: Pod, after: Pod): boolean {
 function fixObjects(cluster: Cluster, report: Report): Map<Place, Change[]> {
   const relations = relate(cluster)
   const changes = new Map<Place, Change[]>()
+  const policies = cluster.policies.map((one) =>
+    withChanges(one, ownIngressChanges(one, relations)),
+  )
+  const inOutput = relate({ subjects: cluster.subjects, services: cluster.services, policies })
 
   for (const service of cluster.services) {
-    reportHeadless(service, relations, report)
+    reportHeadless(service, inOutput, report)
     const found = fixService(service, relations)
     const ours = found.filter(({ past }) => past.some(({ fence }) => takesOverName(fence)))
     for (const { target, value, past } of ours) {
@@ -266,10 +270,7 @@ function reportHeadless(service: Service, relations: Relations, report: Report):
     const { label, pod, fence } = subject
     const { openPort } = fence
     if (openPort === undefined || !numbers.includes(openPort) || !takesOverName(fence)) continue
-    const policies = relations
-      .policiesOf(subject)
-      .map((policy) => withChanges(policy, ownIngressChanges(policy, relations)))
-    const effect = isOpen(policies, pod, openPort)
+    const effect = isOpen(relations.policiesOf(subject), pod, openPort)
       ? 'bypassing the fence'
       : `which a NetworkPolicy closes: they are cut off until they connect to port ${fence.entryPort}`
     const problem = `${label}: clients of the headless ${service.label} connect to port ${openPort} of the Pod itself, ${effect}`

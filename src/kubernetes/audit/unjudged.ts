@@ -34,7 +34,9 @@ export function describeUnjudgedPorts(cluster: Objects): string[] {
       .map((number) => describePort(subject, number))
     if (open.length === 0) continue
     const ports = `${open.length === 1 ? 'port' : 'ports'} ${open.join(', ')}`
-    groups.set(ports, [...(groups.get(ports) ?? []), subject])
+    const group = groups.get(ports) ?? []
+    group.push(subject)
+    groups.set(ports, group)
   }
   return [...groups].map(
     ([ports, subjects]) =>

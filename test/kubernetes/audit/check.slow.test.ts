@@ -79,7 +79,7 @@ function ways(...objects: unknown[]): Finding['way'][] {
 
 describe('no way around is found', () => {
   test('for a fenced Pod behind a named port and a NetworkPolicy, live or as a manifest', () => {
-    const none = { kind: 'checked', warnings: [], doubts: [], findings: [] }
+    const none = { kind: 'checked', warnings: [], doubts: [], unjudged: [], findings: [] }
     assert.deepEqual(check(live(), GOOD_SERVICE, POLICY), { ...none, fenced: 1, asking: 0 })
     assert.deepEqual(check(manifestOf(), GOOD_SERVICE, POLICY), { ...none, fenced: 0, asking: 1 })
   })
@@ -111,6 +111,7 @@ describe('no way around is found', () => {
       kind: 'checked',
       warnings: [],
       doubts: [],
+      unjudged: [],
       fenced: 0,
       asking: 0,
       findings: [],
@@ -351,7 +352,15 @@ describe('a sidecar that was written manually is a fence', () => {
       const found = checked.findings.map(({ way }) => way)
       assert.deepEqual(
         { ...checked, findings: found },
-        { kind: 'checked', warnings: [], doubts: [], fenced: 1, asking: 0, findings: [] },
+        {
+          kind: 'checked',
+          warnings: [],
+          doubts: [],
+          unjudged: [],
+          fenced: 1,
+          asking: 0,
+          findings: [],
+        },
       )
     }
   })
