@@ -90,7 +90,7 @@ function covers({ prefixes }: Client, scope: string): boolean {
 function explain({ keyDigest, identity }: Credentials, clients: readonly Client[]): string {
   if (clients.length > 0) {
     const names = clients.map(({ name }) => name).join(' and ')
-    return `The scopes of the client ${names} do not cover this one. Add it in the proxy's setting "clients".`
+    return `This scope is not among the scopes of the client ${names}. To allow it, add it to that client in the proxy's setting "clients".`
   }
   if (keyDigest !== undefined) {
     return "No client has this key. Send one line of your client's keyFile, in one Fencing-Key header."

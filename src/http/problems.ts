@@ -116,7 +116,7 @@ export const REFUSALS = {
     status: 400,
     title: 'The request does not name its scope',
     detail:
-      'The request lacks a value that its scope is made of, or has it twice. Nothing was forwarded.',
+      'A value that the scope needs is missing from the request, or is repeated. Nothing was forwarded.',
     history: 'write_refused',
     log: 'write_refused',
   },
@@ -210,7 +210,7 @@ const PROBLEMS = {
   'trace-refused': {
     status: 405,
     title: 'This proxy does not respond to TRACE',
-    detail: 'Only the upstream does, and Max-Forwards kept the request from getting there.',
+    detail: 'Max-Forwards stopped the request at the proxy. Only the upstream responds to TRACE.',
     allow: ALLOW,
   },
   'not-a-replica': {

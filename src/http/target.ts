@@ -347,7 +347,7 @@ const QUERY_PLUS = ambiguous(
   'The scope uses the query, which has a + in a name or in the value for the scope. Only some servers read it as a space. Send %20 or %2B.',
 )
 const QUERY_NOT_TEXT = ambiguous(
-  'The scope uses the query, which is not text in UTF-8, percent-encoded once. Encode it that way.',
+  'The scope uses the query, which is not encoded correctly. Percent-encode it once, as UTF-8.',
 )
 const NOT_PLAINLY_DECODED = new RegExp(`${CONTROL.source}|${ENCODING.source}`, 'i')
 

@@ -148,7 +148,7 @@ function explainWait(clearing: ReturnType<Leases['clearingOf']>) {
   const retryAfter = Math.ceil(clearing.ms / 1000)
   const detail = clearing.isKnown
     ? `An earlier write may still take effect. The next lease begins when it has settled, in about ${retryAfter} s.`
-    : `An earlier write has not ended. The next lease begins when it has, normally within ${retryAfter} s.`
+    : `An earlier write has not ended. The next lease begins after that write, normally within ${retryAfter} s.`
   return { retryAfter, detail }
 }
 

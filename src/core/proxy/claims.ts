@@ -176,7 +176,7 @@ function askForName(target: Covered): string {
 function notAllowed(routes: readonly CompiledRoute[], name: string): Unclaimed {
   const [meant] = routes.flatMap(({ declared }) => meantDeclared(declared, name) ?? [])
   const advice = meant === undefined ? '' : ` Send ${meant}.`
-  const problem = `In Fencing-Token-Scope, ${name} fits no pattern of this route.${advice} ${allowedNames(routes)}`
+  const problem = `"${name}" in Fencing-Token-Scope is not a declared lock name on this route.${advice} ${allowedNames(routes)}`
   return { ...unscoped(problem), refusedName: name }
 }
 

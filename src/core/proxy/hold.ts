@@ -48,4 +48,4 @@ const UNRECORDED =
   'A reload has changed the names or the settle time of this route, and the store has not recorded that yet. Nothing was forwarded. Try again.'
 
 const DISPUTED =
-  'Older replicas or an earlier run name the scopes of this route differently, or differ in who issues tokens, or a "store resume" was interrupted during its wait. Try again when that is over. If the replicas belong to another API, its proxies need a schema or prefix of their own in the store.'
+  'Writes to this route are refused for now. Either older replicas or an earlier run of the proxy use other scope names or another token source, or a "store resume" was interrupted during its wait. Nothing was forwarded. Try again later. If those replicas belong to another API, give them their own schema or prefix in the store.'

@@ -87,7 +87,9 @@ export function timeoutMessage(request: Request, event: ForwardedWrite): string 
 }
 
 function timeoutDetail(request: Request, event: ForwardedWrite, isSpent: boolean): string {
-  const retry = isSpent ? SPENT : 'A retry with the same token can run beside it.'
+  const retry = isSpent
+    ? SPENT
+    : 'If you retry with the same token, the API may run both writes at once.'
   return `The API has not responded within upstream.responseTimeout. The write may still land, and ${describeWait(request, event)}. ${retry} If the API needs this long, the operator must ${TIMEOUT_REMEDY}.`
 }
 

@@ -91,7 +91,7 @@ function pairUp(
   if (scopes.length !== tokens.length) {
     return tokenError(
       'unscoped',
-      `The lists in Fencing-Token-Scope and ${name} have the lengths ${scopes.length} and ${tokens.length}. Send one token for each scope, and a comma within a scope as %2C.`,
+      `Fencing-Token-Scope and ${name} list different numbers of items: ${scopes.length} and ${tokens.length}. Send one token for each scope. Write a comma within a scope as %2C.`,
     )
   }
   const pairs: Pair[] = []

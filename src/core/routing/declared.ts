@@ -64,11 +64,18 @@ const MAX_LISTED_LENGTH = 80
 /** Formats patterns for a response. Truncates long patterns and long lists. */
 export function listPatterns(patterns: readonly string[]): string {
   const all = unique(patterns)
-  const listed = all
-    .slice(0, MAX_LISTED)
-    .map((one) => (one.length > MAX_LISTED_LENGTH ? `${one.slice(0, MAX_LISTED_LENGTH)}…` : one))
+  const listed = all.slice(0, MAX_LISTED).map(truncate)
   const more = all.length - listed.length
   return listed.join(', ') + (more > 0 ? ` and ${more} more` : '')
+}
+
+/** Formats a name that a client has sent, for a response. */
+export function quoteName(name: string): string {
+  return `"${truncate(name)}"`
+}
+
+function truncate(text: string): string {
+  return text.length > MAX_LISTED_LENGTH ? `${text.slice(0, MAX_LISTED_LENGTH)}…` : text
 }
 
 /** The sentence that tells a client which names these routes allow. */

@@ -12,6 +12,7 @@ import {
   declaredScope,
   listPatterns,
   meantDeclared,
+  quoteName,
   segmentsOf,
   type DeclaredPattern,
 } from './declared.ts'
@@ -90,13 +91,15 @@ export class LeasableScopes {
       scope.length === 0 ? [] : (config.scope ?? []),
     )
     const declared = all.flatMap(({ config }) => config.declare ?? [])
+    const quoted = quoteName(text)
     if (made.length > 0) {
       const examples = ` The routes make scopes such as ${listPatterns([...made, ...declared])}.`
-      return `No write can have this scope.${meant === undefined ? examples : advice}`
+      return `${quoted} is not a scope of any route.${meant === undefined ? examples : advice}`
     }
-    if (declared.length > 0) return `No write can have this scope.${advice} ${allowedNames(all)}`
+    if (declared.length > 0)
+      return `${quoted} is not a declared lock name.${advice} ${allowedNames(all)}`
     const name = PLAIN_NAME.test(text) ? text : 'NAME'
-    return `No write can have this scope, because no route fences. Start the proxy with --declare ${name}, or add a route.`
+    return `${quoted} is not a scope, because no route fences writes. Start the proxy with --declare ${name}, or add a route.`
   }
 
   /**

@@ -22,7 +22,7 @@ const METHOD_OVERRIDES = ['x-http-method-override', 'x-http-method', 'x-method-o
 const METHOD = /^[A-Za-z0-9!#$%&'*+.^_`|~-]+$/
 
 const TWO_OVERRIDES = ambiguous(
-  'The headers and query parameters that override the method do not name exactly one. Send one of them, with one method.',
+  'The method overrides in the headers and the query do not specify exactly one method. Send one override, with one method.',
 )
 const TWO_HOSTS = ambiguous(
   'The scope uses the host, but Host, X-Forwarded-Host, Forwarded, X-Original-URL and X-Rewrite-URL do not name the same one. Send only Host.',
@@ -166,5 +166,7 @@ export function hiddenHeader(headers: RequestHeaders, name: string): TargetError
     return ambiguous(`Some servers read the header ${twin} as ${name}. Leave it out.`)
   }
   if (!headers.has('connection') || !headers.connectionOptions.has(name)) return undefined
-  return ambiguous(`Connection names ${name}, so it would not be forwarded. Remove it from there.`)
+  return ambiguous(
+    `The header ${name} would not be forwarded, because Connection lists it. Remove it from Connection.`,
+  )
 }

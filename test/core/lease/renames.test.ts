@@ -82,7 +82,10 @@ test('a queued request for a scope that the reload has removed is refused like a
   await merge(proxy)
   await release(proxy.port, task.lease)
   const { detail } = isProblem(await response, 400, 'lease-request')
-  assert.equal(detail, `No write can have this scope. Ask for ${JOB}.`)
+  assert.match(
+    String(detail),
+    new RegExp(`^".+" is not a scope of any route\\. Ask for ${JOB}\\.$`),
+  )
   assert.equal(await proxy.metric('fencing_leases_active'), 0)
 })
 

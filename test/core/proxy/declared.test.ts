@@ -82,11 +82,11 @@ test('caseInsensitive and segments apply to declared scopes', async (t) => {
 test('invalid lists are refused with their cause, and nothing is recorded', async (t) => {
   const { port, upstream } = await start(t, { missingToken: 'pass' })
   const cases: [scopes: string | undefined, tokens: string | undefined, string, RegExp][] = [
-    ['/jobs/1, /jobs/017', '9, 9', '400 unscoped', /017 fits no pattern.*\{job:int\}/],
+    ['/jobs/1, /jobs/017', '9, 9', '400 unscoped', /017.* not a declared.*\{job:int\}/],
     [undefined, '9', '400 unscoped', /Fencing-Token-Scope/],
     ['/jobs/1, /jobs/%31', '9, 9', '400 unscoped', /repeats/],
-    ['/jobs/1, /jobs/2', '9', '400 unscoped', /lengths 2 and 1/],
-    ['/jobs/1', '9, 9', '400 unscoped', /lengths 1 and 2/],
+    ['/jobs/1, /jobs/2', '9', '400 unscoped', /items: 2 and 1/],
+    ['/jobs/1', '9, 9', '400 unscoped', /items: 1 and 2/],
     ['/jobs/1,', '9, 9', '400 unscoped', /Item 2 .* empty/],
     ['/jobs/%ff', '9', '400 unscoped', /UTF-8/],
     ['/jobs/1, /jobs/2', '9, 09', '400 malformed', /Item 2/],
@@ -311,11 +311,23 @@ test('a write or a lease request without an allowed name is told what to send', 
     [request(port, { ...POST, token: 1 }), header],
     [declaring(port, { maintenace: 1 }), header],
     [declaring(port, { '/maintenance': 1 }), 'Send maintenance.'],
-    [acquire(port, { scope: 'maintenace' }), 'No write can have this scope.'],
+    [acquire(port, { scope: 'maintenace' }), '"maintenace" is not a declared lock name.'],
     [acquire(port, { scope: '/backup-web1/' }), 'Ask for backup-web1.'],
   ] as const) {
     const detail = await detailOf(response)
     assert.ok(detail.includes(remedy) && detail.includes(ALLOWED), detail)
+  }
+})
+
+test('a refused lease quotes its scope, and calls it a lock name only if all routes declare', async (t) => {
+  for (const [routes, expected] of [
+    [[BULK], /^"report" is not a declared lock name\. The allowed names are /],
+    [[ROUTE, BULK], /^"report" is not a scope of any route\. The routes make scopes such as /],
+    [[], /^"report" is not a scope, because no route fences writes\. /],
+  ] as const) {
+    const { port } = await start(t, {}, { routes: [...routes], leases: {} })
+    assert.match(await detailOf(acquire(port, { scope: 'report' })), expected)
+    assert.match(await detailOf(acquire(port, { scope: 'n'.repeat(500) })), /^"n{80}…" is not /)
   }
 })
 

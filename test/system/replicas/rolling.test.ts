@@ -17,7 +17,7 @@ overEach(1, (server) => {
     assert.equal((await write(newer.port, 2, user)).status, 200)
     const refused = await write(newer.port, 42)
     assert.deepEqual([refused.status, refused.headers['retry-after']], [503, '1'])
-    assert.match(String(problem(refused)['detail']), /name the scopes of this route differently/)
+    assert.match(String(problem(refused)['detail']), /use other scope names/)
     // It has heard of the newer one meanwhile, and does not wait for it.
     assert.equal((await write(old.port, 43)).status, 200)
 
