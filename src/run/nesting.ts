@@ -52,7 +52,7 @@ export async function describeNesting(
   // The local URL of a run replaces the tokens of every request.
   const sent = (through ?? terms).scopes.join(', ')
   const flags = repeatFlag('--scope', [...new Set([...outer, ...terms.scopes])])
-  return `this run is inside another run at the same proxy, and its requests carry only ${sent}. To send all, use one run with ${flags}.`
+  return `this run is inside another run at the same proxy, and its requests carry tokens only for ${sent}. To send all tokens, use one run with ${flags}.`
 }
 
 function outerRunsOf(env: NodeJS.ProcessEnv): OuterRun[] {

@@ -98,7 +98,7 @@ export class Outcomes {
       const flags = repeatFlag('--scope', this.#settings.terms.scopes)
       this.sayOnce(
         'observed',
-        `${describeRequest(req)} was forwarded, but enforcing would refuse it with ${flags} (Fencing-Result: unscoped). "fencing-proxy check" lists the routes and the names that they allow.`,
+        `${describeRequest(req)} was forwarded, but enforcing would refuse it (Fencing-Result: unscoped). This run has ${flags}. "fencing-proxy check" lists the routes and the names that they allow.`,
       )
     }
     // A command may run for days, so the likeliest case does not wait for its end.
@@ -114,10 +114,10 @@ export class Outcomes {
   /** `--host` without a value sends the proxy's address, which an API that checks the port rejects too. */
   #adviseOnHost(evidence: string): void {
     const { host } = this.#settings
-    const sent = host === undefined ? '' : ` This run has sent ${host}.`
+    const sent = host === undefined ? '' : ` This run has sent Host: ${host}.`
     this.sayOnce(
       'host',
-      `${evidence}. If the API checks the Host header, give its own host and port as the proxy's upstream.host, or as --host ADDRESS.${sent}`,
+      `${evidence}. If the API checks the Host header, set the proxy's upstream.host to the API's host and port, or pass them as --host ADDRESS.${sent}`,
     )
   }
 }

@@ -74,7 +74,7 @@ export async function own(
 
 /** The proxy's explanations name neither the flags of `run` nor the scopes. */
 function adviceFor(error: LeaseError, { terms }: RunSettings): string {
-  if (error instanceof LeaseHeldError) return ' With run, that is the flag --wait.'
+  if (error instanceof LeaseHeldError) return ' With run, use --wait.'
   const type = error instanceof LeaseRequestError ? error.problem.type : undefined
   if (type !== 'urn:fencing-proxy:problem:leases-off') return ''
   return ` Pass such a token with --token. If the proxy has no routes yet, it also needs ${repeatFlag('--declare', terms.scopes)}.`

@@ -33,7 +33,7 @@ export class PeerGuard {
   #explain(): string {
     const hidden = this.#processes?.describeHidden()
     if (hidden !== undefined)
-      return `"run" cannot tell who connected, because it may not read the descriptors of ${hidden}. That applies to ${UNREADABLE}`
+      return `"run" cannot tell who connected, because it may not read the descriptors of ${hidden}. Linux hides those of ${UNREADABLE}`
     const none = 'No process of the command was found at its other end.'
     return hidesProcesses()
       ? `${none} /proc is mounted with hidepid, which hides ${UNREADABLE}`

@@ -54,12 +54,12 @@ export function adviseOn(
   const needsScope = ['unissued', 'unscoped'].includes(result) && scope !== ''
   const method = req?.method ?? ''
   if (isReadOnly(method) && (needsScope || result === 'unmatched'))
-    return `${method} only reads, but the proxy treats it as a write. Add an earlier route to the proxy's configuration, with methods: [${method}] and mode: pass.`
+    return `The proxy treats ${method} as a write. If it only reads in your API, add a route with methods: [${method}] and mode: pass before the proxy's other routes.`
   if (needsScope && !owned.includes(scope))
     return `It writes to ${scope}, but this run owns only ${owned.join(', ')}. Add ${repeatFlag('--scope', [scope])}.`
   // The proxy's own text may recommend `run`.
   if (result === 'missing')
-    return "The proxy expects the token in another header. Name the proxy's token.header with --token-header."
+    return "The proxy expects the token in another header. Set --token-header to the proxy's token.header."
   return detail
 }
 

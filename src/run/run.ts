@@ -196,7 +196,7 @@ function describeLeftovers(names: readonly string[]): string {
   const more = names.length - MAX_NAMED_PROCESSES
   const list =
     names.slice(0, MAX_NAMED_PROCESSES).join(', ') + (more > 0 ? ` and ${more} more` : '')
-  return `ending what the command left running: ${list}. If their work matters, let the command wait for them.`
+  return `ending the processes that the command left running: ${list}. If their work matters, let the command wait for them.`
 }
 
 /**

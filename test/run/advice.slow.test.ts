@@ -131,7 +131,7 @@ describe('the advice of run', { timeout: 240_000, concurrency: 2 }, () => {
     assert.match(await stderrOf(), advice)
     const withBareFlag = await stderrOf('--host')
     assert.match(withBareFlag, advice)
-    assert.ok(withBareFlag.includes(`has sent 127.0.0.1:${proxy.port}`), withBareFlag)
+    assert.ok(withBareFlag.includes(`has sent Host: 127.0.0.1:${proxy.port}`), withBareFlag)
     assert.equal(await stderrOf('--host', address), '')
     const { config, running } = proxy
     await running.reload({ ...config, upstream: { ...config.upstream, host: address } })
@@ -199,10 +199,16 @@ describe('the advice of run', { timeout: 240_000, concurrency: 2 }, () => {
       [nested(other.url, ...inner), nested(url, ...inner)],
     ]) {
       const stderr = await stderrOf(...runs)
-      assert.ok(stderr.includes(`carry only /jobs/18. To send all, ${advice}`), stderr)
+      assert.ok(
+        stderr.includes(`carry tokens only for /jobs/18. To send all tokens, ${advice}`),
+        stderr,
+      )
     }
     const throughOuter = await stderrOf(nested('{url}', ...inner))
-    assert.ok(throughOuter.includes(`carry only /jobs/17. To send all, ${advice}`), throughOuter)
+    assert.ok(
+      throughOuter.includes(`carry tokens only for /jobs/17. To send all tokens, ${advice}`),
+      throughOuter,
+    )
 
     await leased(other.proxy.port, { scope: SCOPE, ttl: '1m' })
     assert.doesNotMatch(await stderrOf(nested(other.url, ...inner)), /one run/)

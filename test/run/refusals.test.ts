@@ -36,7 +36,7 @@ for (const result of ['unissued', 'unscoped', 'unmatched']) {
   test(`a method that only reads needs a route that passes, and no scope: ${result}`, async () => {
     assert.equal(
       await advise('PROPFIND', result),
-      "PROPFIND only reads, but the proxy treats it as a write. Add an earlier route to the proxy's configuration, with methods: [PROPFIND] and mode: pass.",
+      "The proxy treats PROPFIND as a write. If it only reads in your API, add a route with methods: [PROPFIND] and mode: pass before the proxy's other routes.",
     )
   })
 }
@@ -48,7 +48,7 @@ test('other refusals of a method that only reads keep their explanation', async 
 test('the advice for a missing token does not recommend run', async () => {
   assert.equal(
     await advise('PUT', 'missing', 'A token is needed. Use `fencing-proxy run`.'),
-    "The proxy expects the token in another header. Name the proxy's token.header with --token-header.",
+    "The proxy expects the token in another header. Set --token-header to the proxy's token.header.",
   )
 })
 
