@@ -100,7 +100,9 @@ describe('in an incident', () => {
           async () => verdict.test((await diagnosis.locator('.verdict').textContent()) ?? ''),
           `${scope}: ${verdict}`,
         )
-        assert.match((await diagnosis.locator('.todo ol').textContent()) ?? '', advice)
+        // The steps for the scope that the headline names are under the headline.
+        const steps = page.locator(`h2:text-is("What to do in ${scope}") + ol, article .todo ol`)
+        assert.match((await steps.first().textContent()) ?? '', advice)
         assert.deepEqual(await crowded(page), [])
       }
       assert.deepEqual(await barriers(page), [])

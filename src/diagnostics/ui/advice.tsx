@@ -2,20 +2,47 @@ import { createContext } from 'preact'
 import { useContext, useState } from 'preact/hooks'
 import { withPlace } from '../place.ts'
 import type { Advice } from '../remedies/advice.ts'
+import { readable } from '../words.ts'
+import { splitAction, type Steps } from './steps.ts'
 
 /** The flags with which a command reaches this proxy. */
 export const Place = createContext<readonly string[]>([])
+
+/** The remedies under the headline. */
+export function Remedies({ steps: { first, general } }: { steps: Steps }) {
+  if (first === undefined && general.length === 0) return null
+  return (
+    <section class="todo remedies">
+      <h2>What to do{first && ` in ${readable(first.scope)}`}</h2>
+      {first && <AdviceList advice={first.advice} />}
+      {first && general.length > 0 && <h2>What else to do</h2>}
+      {general.length > 0 && <AdviceList advice={general} />}
+    </section>
+  )
+}
 
 export function AdviceList({ advice }: { advice: readonly Advice[] }) {
   return (
     <ol>
       {advice.map(({ what, why, command }, i) => (
         <li key={`${i} ${command}`}>
-          <strong>{what}</strong> <span>{why}</span>
+          <Step what={what} /> <span>{why}</span>
           {command !== undefined && <Command command={command} />}
         </li>
       ))}
     </ol>
+  )
+}
+
+/** The text around the action states risks, so it is not faint like the background in `why`. */
+function Step({ what }: { what: string }) {
+  const { before, action, after } = splitAction(what)
+  return (
+    <>
+      {before}
+      <strong>{action}</strong>
+      {after}
+    </>
   )
 }
 

@@ -5,12 +5,13 @@ import type { Overview } from '../views.ts'
 import { groupScopes, type Group } from '../diagnosis/summary.ts'
 import { describeStatus } from '../status/status.ts'
 import { readable, zoneAt } from '../words.ts'
-import { Place } from './advice.tsx'
+import { Place, Remedies } from './advice.tsx'
 import { follow, type Responses } from './live.ts'
 import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
 import { Sign } from './sign.tsx'
 import { Deployment, Detail, Statements } from './status.tsx'
+import { stepsOf } from './steps.ts'
 import { second } from './time.ts'
 
 /** The scope in the URL fragment, which makes scopes linkable. */
@@ -71,6 +72,9 @@ function Page() {
   }, [title])
   const state = lost === undefined ? status?.headline.severity : 'unknown'
   const name = chosen ?? responses?.name
+  const found = responses?.scope
+  const view = found === undefined || 'detail' in found ? undefined : found
+  const steps = responses && status && stepsOf(responses.overview, status.advice, view)
   const deployment = status && <Deployment status={status} />
   // What the reader has asked for, or what the headline speaks of, comes first.
   const isAboutScopes = chosen !== undefined || 'scopes' in (responses?.overview.findings[0] ?? {})
@@ -110,14 +114,15 @@ function Page() {
             </>
           )}
         </section>
+        {steps && <Remedies steps={steps} />}
         {!isAboutScopes && deployment}
         {responses && <Groups groups={groupScopes(responses.overview)} current={name} />}
         <article aria-labelledby="scope" hidden={name === undefined}>
           <h2 id="scope" ref={heading} tabIndex={-1}>
             {name !== undefined && readable(name, 200)}
           </h2>
-          {responses?.scope !== undefined && responses.name === name && now !== undefined && (
-            <Scope key={name} found={responses.scope} overview={responses.overview} now={now} />
+          {responses && found && steps && responses.name === name && now !== undefined && (
+            <Scope key={name} found={found} overview={responses.overview} now={now} steps={steps} />
           )}
         </article>
         {isAboutScopes && deployment}
@@ -133,9 +138,10 @@ function noResponse(since: number | undefined): string {
 function Groups({ groups, current }: { groups: readonly Group[]; current: string | undefined }) {
   return (
     <nav aria-label="Scopes">
+      {groups.length > 0 && <h2>Scopes</h2>}
       {groups.map(({ title, tone, scopes }) => (
         <section key={title}>
-          <h2>{title}</h2>
+          <h3>{title}</h3>
           <ul>
             {scopes.map(({ scope, text }) => (
               <li key={scope}>

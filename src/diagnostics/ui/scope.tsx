@@ -5,6 +5,7 @@ import { describeScopeStatus } from '../status/of-scope.ts'
 import { command } from '../words.ts'
 import { AdviceList, Command } from './advice.tsx'
 import { History } from './history.tsx'
+import { remainingSteps, type Steps } from './steps.ts'
 import { Text } from './text.tsx'
 import { Timeline } from './timeline.tsx'
 
@@ -13,13 +14,17 @@ interface ScopeProps {
   readonly found: ScopeView | Problem
   readonly overview: Overview
   readonly now: number
+  /** What the page prints under its headline. */
+  readonly steps: Steps
 }
 
 /** The diagnosis of one scope. */
-export function Scope({ found, overview, now }: ScopeProps) {
+export function Scope({ found, overview, now, steps }: ScopeProps) {
   if ('detail' in found) return <p class="verdict">{found.detail}</p>
   const settings = scopeSettingsOf(overview)
   const { mark, verdict, lanes, advice } = diagnosisOf(found, settings, now, overview)
+  const all = describeScopeStatus(found, advice, overview).advice
+  const remaining = remainingSteps(found.scope, all, steps)
   return (
     <>
       <p class="say">{mark}</p>
@@ -28,8 +33,13 @@ export function Scope({ found, overview, now }: ScopeProps) {
       </p>
       <Timeline lanes={lanes} now={now} />
       <section class="todo">
-        <h3>What to do</h3>
-        <AdviceList advice={describeScopeStatus(found, advice, overview).advice} />
+        {remaining.length > 0 && (
+          <>
+            <h3>What to do in this scope</h3>
+            <AdviceList advice={remaining} />
+          </>
+        )}
+        {remaining.length < all.length && <p>See the steps at the top of the page.</p>}
         <div class="terminal">
           In a terminal <Command command={command('show', found.scope)} />
         </div>

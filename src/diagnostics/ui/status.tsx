@@ -31,7 +31,7 @@ export function Detail({ text }: { text: string | undefined }) {
 }
 
 export function Deployment({ status }: { status: Status }) {
-  const { routes, names, notes, advice } = status
+  const { routes, names, notes } = status
   return (
     <div class="deployment">
       {routes.length > 0 && (
@@ -46,12 +46,6 @@ export function Deployment({ status }: { status: Status }) {
         <section>
           <h2>Names in use</h2>
           <Table label="Names in use" columns={NAME_COLUMNS} rows={names} />
-        </section>
-      )}
-      {advice.length > 0 && (
-        <section class="todo">
-          <h2>What to do</h2>
-          <AdviceList advice={advice} />
         </section>
       )}
       {notes.length > 0 && (

@@ -84,9 +84,43 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     await end()
   })
 
+  test('prints each remedy once, under the headline, with only its action in bold', async (t) => {
+    const { port, adminPort } = await startProxy(t, (await startUpstream(t)).url, {
+      routes: [{ ...ROUTE, mode: 'observe' }],
+    })
+    await request(port, { method: 'PUT', path: '/jobs/17/state', token: 2 })
+    await request(port, { method: 'PUT', path: '/jobs/17/state', token: 1 })
+    await request(port, { method: 'PUT', path: '/jobs/17/state' })
+    const { page, end } = await visit(browser, `http://127.0.0.1:${adminPort}/#/jobs/17`)
+    t.after(end)
+    // The scope's own advice needs the write without a token in its history.
+    await page.locator('.history').getByText('write_passed').waitFor()
+    const steps = await page.locator('.todo > ol > li').allTextContents()
+    assert.ok(steps.length > 1, steps.join('\n'))
+    assert.deepEqual(await page.locator('.state + .todo li').allTextContents(), steps)
+    assert.deepEqual([...new Set(steps)], steps)
+    const bold = await page.locator('.state + .todo strong').allTextContents()
+    assert.equal(bold.length, steps.length)
+    for (const action of bold) assert.doesNotMatch(action, /[.?] /)
+  })
+
+  test('keeps the steps for a blocked scope under the headline, and others in their scope', async (t) => {
+    const { page } = await open(t, { hash: `#${BLOCKED.scope}` })
+    await page.locator('article .todo').waitFor()
+    await page.getByRole('heading', { name: `What to do in ${BLOCKED.scope}` }).waitFor()
+    const top = page.locator('.state + .todo li')
+    const steps = await top.allTextContents()
+    assert.ok(steps.length > 0)
+    assert.equal(await page.locator('article .todo li').count(), 0)
+    await choose(page, SILENT.scope)
+    await page.locator('article .todo code').getByText('fencing-proxy release').waitFor()
+    assert.deepEqual(await top.allTextContents(), steps)
+    assert.deepEqual(await page.locator('nav h2').allTextContents(), ['Scopes'])
+  })
+
   test('works without a mouse', async (t) => {
     const { page } = await open(t)
-    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    await page.locator('article .todo').waitFor()
     await page.keyboard.press('/')
     await page.keyboard.type('jobs/')
     await page.getByRole('option').first().waitFor()
@@ -160,7 +194,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
 
   test('has no axe violations, in light, in the dark, and on a phone', async (t) => {
     const { page } = await open(t, { hash: '#/jobs/204' })
-    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    await page.locator('article .todo').waitFor()
     assert.deepEqual(await barriers(page), [])
     await page.emulateMedia({ colorScheme: 'dark' })
     assert.deepEqual(await barriers(page), [])
@@ -216,7 +250,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
       { overview: concluded({ ...INCIDENT, busy: [view] }), scopes: [view] },
     )
     await page.getByRole('link').first().click()
-    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    await page.locator('article .todo').waitFor()
     assert.match((await page.locator('article h2').textContent()) ?? '', /<img src=x onerror/)
     assert.match(
       (await page.locator('article').textContent()) ?? '',
@@ -228,7 +262,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
   test('says since when the proxy is silent, and goes on when it is back', async (t) => {
     const { page, server, port, said } = await open(t)
     const title = page.locator('h1')
-    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    await page.locator('article .todo').waitFor()
     await stop(server)
     await page.getByText('No response since 03:12:40.').waitFor()
     said.overview = CALM
@@ -240,7 +274,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
 
   test('stops polling while it is hidden', async (t) => {
     const { page, paths } = await open(t)
-    await page.getByRole('heading', { name: 'What to do' }).waitFor()
+    await page.locator('article .todo').waitFor()
     const hide = (hidden: boolean) =>
       page.evaluate(
         `Object.defineProperty(document, 'hidden', { value: ${hidden}, configurable: true })

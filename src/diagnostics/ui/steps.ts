@@ -1,0 +1,66 @@
+/** Decides where the page prints each remedy, and which part of a step is bold. */
+import { diagnosisOf } from '../diagnosis/diagnosis.ts'
+import { scopeSettingsOf } from '../diagnosis/situation.ts'
+import { groupScopes } from '../diagnosis/summary.ts'
+import { firstRemedy, type Advice } from '../remedies/advice.ts'
+import type { Overview, ScopeView } from '../views.ts'
+
+export interface Steps {
+  /** For the most urgent of the scopes that the headline is about. */
+  readonly first?: { readonly scope: string; readonly advice: readonly Advice[] } | undefined
+  /** For the whole deployment. */
+  readonly general: readonly Advice[]
+}
+
+/**
+ * The steps under the headline. They are the same whichever scope is selected, so that a click does not move the list
+ * of scopes. `selected` only replaces the overview's copy of that scope.
+ */
+export function stepsOf(
+  overview: Overview,
+  general: readonly Advice[],
+  selected: ScopeView | undefined,
+): Steps {
+  const [finding] = overview.findings
+  const scopes = finding !== undefined && 'scopes' in finding ? finding.scopes : []
+  const listed = groupScopes(overview).flatMap((group) => group.scopes)
+  const name = listed.find(({ scope }) => scopes.includes(scope))?.scope
+  const view = [selected, ...overview.busy].find((one) => one?.scope === name)
+  if (view === undefined) return { general }
+  const now = Date.parse(overview.now)
+  const own = diagnosisOf(view, scopeSettingsOf(overview), now, overview).advice
+  const advice = without(own, general)
+  return { first: advice.length === 0 ? undefined : { scope: view.scope, advice }, general }
+}
+
+/**
+ * The advice for `scope` that is not under the headline. The steps for another scope do not count: of two choices, only
+ * the risky one might be left.
+ */
+export function remainingSteps(
+  scope: string,
+  advice: readonly Advice[],
+  { first, general }: Steps,
+): Advice[] {
+  return without(advice, first?.scope === scope ? [...first.advice, ...general] : general)
+}
+
+/**
+ * Keeps or drops each remedy as a whole. One step with the same words is enough, because a finding's senders and commands
+ * are those for all scopes.
+ */
+function without(advice: readonly Advice[], printed: readonly Advice[]): Advice[] {
+  if (advice.length === 0) return []
+  const remedy = firstRemedy(advice)
+  const isPrinted = remedy.some(({ what }) => printed.some((step) => step.what === what))
+  return [...(isPrinted ? [] : remedy), ...without(advice.slice(remedy.length), printed)]
+}
+
+/** The action is the first sentence that is not a question. It includes its condition, such as "Only if …". */
+export function splitAction(what: string): { before: string; action: string; after: string } {
+  const sentences = what.split(/(?<=[.?] )/)
+  const index = sentences.findIndex((sentence) => !sentence.endsWith('? '))
+  const before = sentences.slice(0, index).join('')
+  const action = (sentences[index] ?? '').trimEnd()
+  return { before, action, after: what.slice(before.length + action.length) }
+}
