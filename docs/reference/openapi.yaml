@@ -2485,6 +2485,9 @@ components:
           items:
             $ref: '#/components/schemas/RouteView'
           description: The routes with writes, and the first of those without.
+        fencesGet:
+          type: boolean
+          description: 'Whether a route lists GET, other than one with `mode: pass`. Absent up to 0.6.0.'
         names:
           type: array
           items:

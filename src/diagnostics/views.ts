@@ -135,6 +135,8 @@ export interface Overview {
   readonly findings: readonly Finding[]
   /** The routes with writes, and the first of those without. */
   readonly routes: readonly RouteView[]
+  /** Whether a route lists GET, other than one with `mode: pass`. Absent up to 0.6.0. */
+  readonly fencesGet?: boolean | undefined
   /** The declared names in use, the most recently used first. Absent if no route has `declare`. */
   readonly names?: readonly NameView[] | undefined
   /** Absent up to 0.4.0. */

@@ -107,6 +107,9 @@ export async function overviewOf(context: AdminContext): Promise<Overview> {
     replicas: active.others,
     findings: conclude(evidence),
     routes: createRouteTable(evidence),
+    fencesGet: config.routes.some(
+      ({ methods, mode }) => mode !== 'pass' && methods?.includes('GET'),
+    ),
     names: listDeclaredNames(evidence),
     refused: countRefused(evidence),
     storeCreatedAt: context.storeCreatedAt(),

@@ -43,17 +43,24 @@ export function describeHealth(overview: Overview): Headline {
   }
 }
 
-/** What the findings rest on. A proxy knows only the replicas that share its store. */
-export function describeBasis({ replicas, findings, storeCreatedAt, now }: Overview): string {
+/** What the findings rest on, and what they do not cover. A proxy knows only the replicas that share its store. */
+export function describeBasis(overview: Overview): string {
+  const { replicas, findings, storeCreatedAt, fencesGet, now } = overview
   // These come from separate queries, and a replica may have answered only one.
   const silent = Math.max(
     replicas.filter(({ trouble }) => trouble !== undefined).length,
     findings.filter(({ kind }) => kind === 'replica_unreadable').length,
   )
   const all = replicas.length + 1
-  const answered = `${silent > 0 ? `${all - silent} of ` : ''}${countOf(all, 'replica')} answered.`
-  if (storeCreatedAt === undefined) return answered
-  return `${answered} It created a new store at ${zonedTime(Date.parse(storeCreatedAt), Date.parse(now))}.`
+  const sentences = [
+    `${silent > 0 ? `${all - silent} of ` : ''}${countOf(all, 'replica')} answered.`,
+  ]
+  if (storeCreatedAt !== undefined)
+    sentences.push(
+      `It created a new store at ${zonedTime(Date.parse(storeCreatedAt), Date.parse(now))}.`,
+    )
+  if (fencesGet === false) sentences.push('GET requests are not fenced, even if they write.')
+  return sentences.join(' ')
 }
 
 /** Counts the refusals, unless the finding in the headline does. */

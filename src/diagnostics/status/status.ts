@@ -21,7 +21,7 @@ export interface Status {
   readonly headline: Headline
   /** The other findings that are no notes. */
   readonly problems: readonly Statement[]
-  /** What the headline and the problems rest on. */
+  /** What the headline and the problems rest on, and what they do not cover. */
   readonly basis: string
   readonly routes: readonly RouteLines[]
   /** In `NAME_COLUMNS`. */
