@@ -39,7 +39,7 @@ for (const mode of ['enforce', 'observe'] as const) {
     assert.match((await runCommand(proxy, 'history')).output, /unissued_write +1 +1 +127\.0\.0\.1/)
     assert.deepEqual(await holdersOf(proxy, 'event=unissued_write'), [undefined])
     const { output } = await runCommand(proxy, `show ${scope}`)
-    assert.match(output, /Make 127\.0\.0\.1 lease the scope/)
+    assert.match(output, /If 127\.0\.0\.1 still sends .* lease the scope/)
   })
 }
 

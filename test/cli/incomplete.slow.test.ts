@@ -67,8 +67,8 @@ test('one stale write does not hide thirty without a token', async (t) => {
   for (const token of ['x', 1]) await write(proxy.port, token)
   const { output } = await runCommand(proxy, 'show /jobs/17')
   assert.match(output, /stale_write [^]*write_refused .* malformed\n.*write_refused ×30 .* missing/)
-  assert.match(output, /- Make 127\.0\.0\.1 send a token/)
-  assert.match(output, /- Make 127\.0\.0\.1 send the token of its lock unchanged/)
+  assert.match(output, /- If 127\.0\.0\.1 still sends no token/)
+  assert.match(output, /- If 127\.0\.0\.1 still sends a malformed token, .* unchanged/)
   assert.doesNotMatch(output, /Nothing\./)
 })
 
@@ -79,7 +79,7 @@ test('show names who is refused in a scope without a mark, but not to other host
     const { failure = '' } = await runCommand(proxy, `show ${name}`)
     assert.match(
       failure,
-      /^No such scope\..* 3 writes of 127\.0\.0\.1 were refused: no token\. Make /,
+      /^No such scope\..* 3 writes of 127\.0\.0\.1 were refused: no token\. If /,
     )
   }
   const headers = { 'X-Forwarded-For': '192.0.2.1' }

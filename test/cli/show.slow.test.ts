@@ -44,7 +44,7 @@ test('show advises on a refused write as status does', async (t) => {
   await write(proxy.port, 1)
   for (let i = 0; i < 12; i++) await request(proxy.port, { method: 'PUT', path: `${scope}/state` })
   const [first = ''] = adviceIn((await runCommand(proxy, `show ${scope}`)).output).split('\n')
-  const what = /- (Make 127\.0\.0\.1 [^.]*\.)/.exec(first)?.[1] ?? assert.fail(first)
+  const what = /- (If 127\.0\.0\.1 [^.]*\.)/.exec(first)?.[1] ?? assert.fail(first)
   assert.ok((await runCommand(proxy, 'status')).output.includes(what), what)
 })
 

@@ -23,7 +23,7 @@ export type Urgency =
 /** Writes and takeovers that take less than this are normal. */
 export const LONG = 10_000
 
-/** A wait that ends within this time is not worth a warning. */
+/** A wait that ends within this time is not worth a warning, unless it is behind an unanswered write. */
 const SOON = 30_000
 /** The same for a settle, which by default lasts up to a minute. */
 const ROUTINE_SETTLE = 2 * MINUTE
@@ -66,6 +66,9 @@ export function waitOf(situation: Situation): 'stuck' | 'waiting' | 'soon' | 'qu
   const leftMs = (blocker.unblockedBy ?? Infinity) - now
   if (blocker.is === 'settling') return leftMs <= ROUTINE_SETTLE ? 'soon' : 'waiting'
   const isNew = blocker.is !== 'lease' && now - first.since < LONG
+  // Such a wait ends with a timeout, and a new owner must not end the warning about a silent API.
+  const silentMs = blocker.is === 'writes' ? unansweredMs(blocker.writes, now) : 0
+  if (silentMs > (isNew ? SOON : LONG)) return 'waiting'
   return isNew || leftMs <= SOON ? 'soon' : 'waiting'
 }
 

@@ -64,7 +64,7 @@ const REASONS: ReadonlyMap<string, string> = new Map([
   ['unavailable', 'token not recorded'],
   ['guarantee_check_failed', 'a bug in the proxy'],
   ['incomplete', 'incomplete body'],
-  ['overlapped', 'open beside a newer write'],
+  ['overlapped', 'overlapped a newer write'],
 ])
 
 export function nameReason(reason: string): string {

@@ -51,7 +51,14 @@ function causeOfStatus(status: number): string {
 }
 
 /** Follows every advice to write or change a route. */
-export const KEEP_SCOPES = 'If a route gives the same data another scope, stale tokens pass.'
+export const KEEP_SCOPES =
+  'Two paths to the same data must share a scope, or stale writes get through.'
+
+/** Follows every `run` command. A job that gets the API's own URL is not fenced. */
+export const KEEP_URL = 'Type {url} as it is: run fills it in.'
+
+const NEW_GENERATION =
+  'begin a higher generation. First raise token.max if it is set. Then make all workers send 1.N instead of N (or 2.N instead of 1.N), but only for locks that they take from now on.'
 
 const CHECK_SPELLING = 'Check the spelling first, because each name is a lock of its own.'
 
@@ -60,8 +67,8 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
     ...inSequence([
       sendToken(facts),
       {
-        what: 'If a client only reads, or changes nothing that a job under a lock changes, point it at the API directly instead. It would be locked out while a job runs.',
-        why: 'If that is impossible, see "Writers that need no fence" in the manual.',
+        what: 'If a client only reads, or never changes data that a lock protects, point it at the API directly instead.',
+        why: 'With a lock, it would have to wait while a job runs. If it cannot reach the API, see "Writers that need no fence" in the manual.',
       },
     ]),
     // The routes of the file may be meant for these requests.
@@ -69,13 +76,13 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
   ],
   malformed: ({ who }) => [
     {
-      what: `Make ${who} send the token of its lock unchanged, in one header.`,
+      what: `${ifStill(who, 'send')} a malformed token, make the job send its lock's token unchanged, in one header.`,
       why: 'A token begins with a decimal number, and must not be above token.max. Raise that only if your lock service counts this high.',
     },
   ],
   unissued: ({ who, patterns }) => [
     {
-      what: `Make ${who} lease the ${patterns ? 'name' : 'scope'} that it writes under, and send the whole token of that lease.`,
+      what: `${ifStill(who, 'send')} a token that this proxy has not issued, make the job lease the ${patterns ? 'name' : 'scope'} that it writes under, and send that lease's whole token.`,
       why: 'A token is valid for one scope, and includes the seal after the ~. For tokens from another lock service, run the proxy without leases.',
     },
   ],
@@ -90,7 +97,7 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
     if (patterns === undefined) return fitRoutes(facts)
     return [
       {
-        what: `Make ${who} send an allowed name in the header Fencing-Token-Scope. ${nameAllowed(patterns)} ${allowName(launch)}`,
+        what: `${ifStill(who, 'send')} no allowed name, make the job send one in the header Fencing-Token-Scope. ${nameAllowed(patterns)} ${allowName(launch)}`,
         why: CHECK_SPELLING,
       },
     ]
@@ -101,7 +108,7 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
           what: `If a name is misspelt, correct it in its job. ${allowName(launch)}`,
           why: CHECK_SPELLING,
         }
-      : { what: 'Make the job ask for a scope that a route makes.' },
+      : { what: 'Make the job ask for the scope of one of the routes.' },
   ],
   unlisted: () => [
     {
@@ -117,12 +124,12 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
   ],
   unmatched: ({ who }) => [
     {
-      what: `If the writes of ${who} are yours, correct their URL, or follow the steps under "Notes", which status prints with --verbose. ${KEEP_SCOPES}`,
+      what: `If the writes of ${who} are yours, correct their URL, or add a route: see "Notes" in status --verbose. ${KEEP_SCOPES}`,
     },
   ],
   repeated: ({ who }) => [
     {
-      what: `Make ${who} use a new token for each write.`,
+      what: `${ifStill(who, 'reuse')} tokens, make the job use a new one for each write.`,
       why: 'The route has repeat: once. If one owner writes several times, remove that.',
     },
   ],
@@ -142,8 +149,8 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
   invalid_lease: ({ who, patterns, launch }) => [
     {
       what: patterns
-        ? `Make ${who} ask for an allowed name. ${nameAllowed(patterns)} ${allowName(launch)}`
-        : `Make ${who} ask for a scope that a route makes.`,
+        ? `${ifStill(who, 'get')} no lease, make the job ask for an allowed name. ${nameAllowed(patterns)} ${allowName(launch)}`
+        : `${ifStill(who, 'get')} no lease, make the job ask for the scope of one of the routes.`,
       why: 'If something else is wrong with its request, the response says what.',
     },
   ],
@@ -153,7 +160,7 @@ const OF_API: Readonly<Record<string, Remedy>> = {
   // The connection's error has the remedy for its code.
   no_connection: () => [
     {
-      what: 'Correct this error, and send a request through the proxy.',
+      what: 'Make the API reachable, and then send a request through the proxy.',
       why: 'This finding ends with the next response.',
     },
   ],
@@ -198,10 +205,10 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
   // The generation comes first, because it is safe whoever has set the mark.
   mark_too_high: ({ scope, launch }) => [
     {
-      what: 'If your lock service has begun to count again, or if in doubt, make the workers send a higher generation: 1.N instead of N, or 2.N instead of 1.N, for the locks that they take from now on. If token.max is set, raise it first.',
+      what: `If your lock service has begun to count again, or if in doubt, ${NEW_GENERATION}`,
     },
     {
-      what: 'Only if your lock service never issued this mark, reset it instead. If it did, even before a restart, a reset lets stale owners write again.',
+      what: 'Or reset the mark, but only if your lock service never issued it, not even before a restart. Otherwise a reset lets stale owners write again.',
       why: `First correct the sender of the wrong token, set token.max, and stop all proxies. Then run this ${IN_PLACE}, with a fresh TOKEN from the lock service.`,
       command: command(storeCommand(launch, 'reset', '--yes'), scope, 'TOKEN'),
     },
@@ -218,13 +225,13 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
       command: 'fencing-proxy history --event stale_write',
     },
     {
-      what: 'If new tokens are stale too, make all workers send a higher generation, such as 1.N instead of N, for the locks that they take from now on. If token.max is set, raise it first.',
+      what: `If new tokens are stale too, ${NEW_GENERATION}`,
       why: 'Nothing lowers the floor, not even reset.',
     },
   ],
   marks_lost: (facts) =>
     resume(
-      'If the proxy has only opened the wrong store, stop all proxies before the right one returns, and bring it back. Start them once their last writes have settled, but only if no new owner has written meanwhile, and no shared store has returned while one still ran.',
+      'If the proxy has only opened the wrong store, stop all proxies, and only then bring the right store back. If no new owner has written meanwhile, and no shared store came back while a proxy still ran, wait until the last writes have settled, and start the proxies.',
       facts,
     ),
   marks_lost_or_reset: (facts) =>
@@ -248,7 +255,9 @@ const OF_PROXY: Readonly<Record<string, Remedy>> = {
   ],
   store_silent: () => [{ what: 'Check the store, and its disk or network.' }],
   store_locked: () => [{ what: 'Stop the other process that has the store open.' }],
-  store_error: () => [{ what: 'Correct this error.', why: 'The log lines store_error have more.' }],
+  store_error: () => [
+    { what: "Correct the store's error.", why: 'The log lines store_error have more.' },
+  ],
   history_error: () => [
     {
       what: 'Check the disk of the data directory.',
@@ -290,24 +299,30 @@ const IN_PLACE = "in the proxy's directory and environment"
 
 const RESCUED = 'rescued-marks.db'
 
+/** `If 10.0.0.1 still sends`. A refusal is listed for 26 hours, so its sender may have been corrected since. */
+function ifStill(who: string, verb: string): string {
+  const isList = who.includes(' and ')
+  return `If ${who} still ${verb}${isList ? '' : 's'}`
+}
+
 function sendToken({ who, patterns, launch, leases }: Facts): Advice {
   const withoutLock = leases ? '' : ' If you have no lock service, start the proxy with --leases.'
   if (patterns === undefined || launch === undefined) {
     const how = leases
-      ? 'Start it with fencing-proxy run, or acquire a lease in it.'
-      : `Take it from your lock service, and send it in the header ${launch?.tokenHeader ?? 'Fencing-Token'}.`
-    return { what: `Make ${who} send a token. ${how}`, why: withoutLock.trim() }
+      ? 'start the job with fencing-proxy run, or make it acquire a lease'
+      : `make the job send its lock's token in the header ${launch?.tokenHeader ?? 'Fencing-Token'}`
+    return { what: `${ifStill(who, 'send')} no token, ${how}.`, why: withoutLock.trim() }
   }
   const [first = ''] = patterns
   const name = patterns.length > 1 || first.includes('{') ? 'NAME' : first
   const placeholders = [
-    '{url} stands for the URL of the API.',
+    KEEP_URL,
     ...(leases ? [] : ['Take TOKEN from your lock service.']),
-    ...(name === 'NAME' ? [`NAME is its lock. ${nameAllowed(patterns)}`] : []),
+    ...(name === 'NAME' ? [`NAME is the job's lock. ${nameAllowed(patterns)}`] : []),
   ]
   return {
-    what: `Make ${who} send a token: start the job like this. ${placeholders.join(' ')}`,
-    why: `Or make it send ${nameHeaders(launch, name)} itself.${withoutLock}`,
+    what: `${ifStill(who, 'send')} no token, start the job like this. ${placeholders.join(' ')}`,
+    why: `Without run, the job must send ${nameHeaders(launch, name)} itself.${withoutLock}`,
     command: runCommand(launch, name, leases),
   }
 }
@@ -331,7 +346,7 @@ function fitRoutes({ who, request }: Facts): Advice[] {
 function findOldOwner({ who }: Facts): Advice[] {
   return [
     {
-      what: `Find out why ${who} has an old token, and stop it if it is a former owner. If your lock service has begun to count again, make the workers send a higher generation, for the locks that they take from now on. If token.max is set, raise it first.`,
+      what: `Find out why ${who} has an old token, and stop it if it is a former owner. If your lock service has begun to count again, ${NEW_GENERATION}`,
       why: 'See "Generations" in the manual.',
       command: 'fencing-proxy history --event stale_write',
     },
@@ -346,11 +361,11 @@ function readApiLog(): Advice[] {
 function resume(unlessHarmless: string, { launch, leases }: Facts): Advice[] {
   const workers = leases
     ? ''
-    : ' With generation 1, the workers must send 1.42 instead of 42, but only for locks that they take from now on.'
+    : ' With generation 1, the workers must send 1.N instead of N, but only for locks that they take from now on.'
   return inSequence([
     { what: unlessHarmless },
     {
-      what: `Otherwise choose a GENERATION above that of every token so far: 1 if all were plain numbers. Raise token.max if it is set.${workers}`,
+      what: `Otherwise choose a GENERATION higher than any used so far: 1 if all tokens were plain numbers. Raise token.max if it is set.${workers}`,
       why: 'Restoring a backup is not enough, because it lacks the newest marks.',
     },
     {

@@ -1,7 +1,6 @@
 /** What to do about writes that need another route. Only the user knows which writes belong together, so this offers choices. */
 import { unique } from '../../base/lists.ts'
-import { isReadOnly, readingWord } from '../../base/methods.ts'
-import type { NoRoute, PossibleRead, Refusals, Suggestion } from '../findings/finding.ts'
+import type { NoRoute, Refusals, Suggestion } from '../findings/finding.ts'
 import { nameRequest } from '../findings/wording.ts'
 import type { Launch, Overview } from '../views.ts'
 import { listNames, readable } from '../words.ts'
@@ -14,7 +13,7 @@ import {
   runCommand,
   serveCommand,
 } from './commands.ts'
-import { KEEP_SCOPES, remedyFor } from './remedies.ts'
+import { KEEP_SCOPES, KEEP_URL, remedyFor } from './remedies.ts'
 
 /** It stands for the name of the user's lock, and also works as it is. */
 const LOCK = 'my-lock'
@@ -40,13 +39,13 @@ export function remedyUnrouted(who: string, overview: Overview): Advice[] {
     return remedyFor('unmatched', { who })
   const { suggestions: routes } = finding
   const change = {
-    lead: 'Otherwise',
-    caution: describeScopes(routes, true),
+    lead: withCondition('Otherwise,', routes),
+    caution: `${KEEP_SCOPES} ${describeScopes(routes, true)}`,
     place: 'end',
     routes,
   } as const
   return inSequence([
-    { what: `If ${who} uses a wrong URL, correct it. ${KEEP_SCOPES}` },
+    { what: `If the URL that ${who} used is wrong, correct it.` },
     ...adviseChange(change, overview.launch),
   ])
 }
@@ -57,19 +56,11 @@ export function askIfReads({ reads = [] }: Refusals | NoRoute, { launch }: Overv
   const requests = listNames(reads.map(nameRequest))
   const fenced = reads.find(({ suggestion }) => suggestion.kind === 'optional')
   const lead = `${reads.length > 1 ? 'Do' : 'Does'} ${requests} only read${fenced ? ' when sent without a token' : ''}? If so,`
-  const others = reads.length > 1 ? ', so leave out the line of any that can write' : ''
-  const caution = `Without a token, such a request then passes unfenced${others}.`
-  const why =
-    fenced &&
-    `With missingToken: pass, one that has a token is still fenced. That is offered because ${nameAlike(fenced)} has come with a token.`
+  const others = reads.length > 1 ? ' Leave out the line of any request that can write.' : ''
+  const caution = `Without a token, such a request then passes unfenced.${others}`
+  const why = fenced && 'With missingToken: pass, requests that have a token stay fenced.'
   const routes = reads.map(({ suggestion }) => suggestion)
   return adviseChange({ lead, caution, why, place: 'start', routes }, launch)
-}
-
-/** The records know only the word by which a request with a token said that it reads. */
-function nameAlike({ method, path }: PossibleRead): string {
-  if (isReadOnly(method)) return `a ${method} request`
-  return `a request with "${readingWord(method, path) ?? ''}" in its last path segment`
 }
 
 function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
@@ -84,10 +75,10 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
   const keepsNames = replacement === undefined && (isEnforcing || routes[0]?.kind === 'declared')
   if (keepsNames || launch === undefined) {
     const why = keepsNames ? 'The present scopes keep their names.' : undefined
-    return adviseChange({ lead, caution, why, place, routes }, launch)
+    return adviseChange({ lead: withCondition(lead, routes), caution, why, place, routes }, launch)
   }
   const byPath = {
-    lead: 'Or, for the stricter scopes by path,',
+    lead: withCondition('Or, for the stricter scopes by path,', routes),
     caution,
     why: 'A job then holds such a scope in place of a name.',
     place,
@@ -116,10 +107,10 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
   ]
 }
 
-const START_JOB = 'Then start each job like this. {url} stands for the URL of the API.'
+const START_JOB = `Then start each job like this. ${KEEP_URL}`
 
 function offerDeclare(isEnforcing: boolean, launch: Launch, addsLeases: boolean): Advice[] {
-  const lead = `${isEnforcing ? 'Then, to' : 'To'} fence every write under the name of its worker's lock,`
+  const lead = `${isEnforcing ? 'Then, to' : 'To'} fence all writes by lock name,`
   const caution = `Replace ${LOCK} with your names. Jobs that change the same data must use the same name.`
   // Writes that pass today must not be refused before their senders have tokens.
   const observe = launch.observe || !isEnforcing
@@ -158,6 +149,12 @@ function prepareRenaming(lead: string, { leases }: Overview): Advice[] {
   ]
 }
 
+/** The condition precedes the step, because a reader may act before the end of the text. */
+function withCondition(lead: string, [first]: readonly Suggestion[]): string {
+  if (first?.kind !== 'narrow') return lead
+  return `${lead} provided that each id has its own lock and no other path changes its data,`
+}
+
 function describeScopes(routes: readonly Suggestion[], isEnforcing: boolean): string {
   const scopes = listNames(unique(routes.flatMap(({ scope }) => (scope ? readable(scope) : []))))
   const [{ kind } = { kind: 'wide' }] = routes
@@ -165,5 +162,5 @@ function describeScopes(routes: readonly Suggestion[], isEnforcing: boolean): st
   if (kind !== 'narrow')
     return `These writes share the scope ${scopes}, so all their workers need one lock, and take turns.`
   const steps = isEnforcing ? ', after the steps under "Changing scope names" in the manual' : ''
-  return `Each id gets a scope, such as ${scopes}. Does each id have its own lock, and does no other path change it? If not, let the workers name their locks with --declare${steps}.`
+  return `Each id gets a scope, such as ${scopes}. If that does not fit your locks or your data, let the workers name their locks with --declare instead${steps}.`
 }

@@ -1,6 +1,7 @@
 /**
  * The first lines of the status. The proxy cannot tell a forgotten job from a scanner, or see one
- * failing worker among working ones. So refusals and timeouts are stated even without a finding.
+ * failing worker among working ones. So refusals, timeouts and the API's last failure are stated
+ * even without a finding.
  */
 import { maxBy, sumBy } from '../../base/lists.ts'
 import { isRecent } from '../findings/evidence.ts'
@@ -11,10 +12,19 @@ import { STALE } from '../records/types.ts'
 import { firstRemedy, type Advice } from '../remedies/advice.ts'
 import { remedyFor } from '../remedies/remedies.ts'
 import type { Overview } from '../views.ts'
-import { ago, countOf, listFirst, listNames, readable, thousands, zonedTime } from '../words.ts'
+import {
+  ago,
+  countOf,
+  listFirst,
+  listNames,
+  MINUTE,
+  readable,
+  thousands,
+  zonedTime,
+} from '../words.ts'
 
 export interface Headline extends Described {
-  /** `neutral`: all findings are notes, but requests were refused or have timed out. */
+  /** `neutral`: all findings are notes, but requests were refused, have timed out or have failed at the API. */
   readonly severity: Severity | 'neutral'
 }
 
@@ -24,20 +34,25 @@ export function describeHealth(overview: Overview): Headline {
   const detail = `${countOf(overview.total, 'scope', 'has', 'have')} a mark.`
   const refusals = describeRefusals(overview)
   const timeout = describeTimeout(overview)
-  if (refusals === undefined && timeout === undefined)
+  const failure = describeFailure(overview)
+  if ((refusals ?? timeout ?? failure) === undefined)
     return { severity: 'note', title: 'All is well.', text: passed, detail, advice: [] }
   const facts = [
-    ...describeLostWork(undefined, overview),
-    ...(timeout === undefined ? [] : [timeout]),
+    ...describeCount(overview),
+    ...describeRefusedNames(overview),
+    timeout,
+    failure,
     passed,
   ]
+  const atApi = timeout === undefined ? 'failed at the API' : 'timed out'
   return {
     severity: 'neutral',
-    title: `Writes pass, but ${refusals ?? 'at least one has timed out'}.`,
-    text: facts.join(' '),
+    title: `Writes pass, but ${refusals ?? `at least one has ${atApi}`}.`,
+    text: facts.filter((fact) => fact !== undefined).join(' '),
     detail,
     advice: [
       ...(refusals === undefined ? [] : remedyRefusals(overview)),
+      ...(failure === undefined ? [] : remedyFor('api_error')),
       ...(timeout === undefined ? [] : remedyFor('timed_out')),
     ],
   }
@@ -57,37 +72,55 @@ export function describeBasis(overview: Overview): string {
   ]
   if (storeCreatedAt !== undefined)
     sentences.push(
-      `It created a new store at ${zonedTime(Date.parse(storeCreatedAt), Date.parse(now))}.`,
+      `It created a new store at ${zonedTime(Date.parse(storeCreatedAt), Date.parse(now))}, which is normal only at a first start.`,
     )
   if (fencesGet === false) sentences.push('GET requests are not fenced, even if they write.')
   return sentences.join(' ')
 }
 
 /** Counts the refusals, unless the finding in the headline does. */
-export function describeLostWork(headline: Finding | undefined, { refused }: Overview): string[] {
-  const { writes = 0, leases = 0, names = [] } = refused ?? {}
+export function describeLostWork(headline: Finding | undefined, overview: Overview): string[] {
+  const { writes = 0, leases = 0 } = overview.refused ?? {}
   const isAboutThem =
     headline?.kind === 'leases_refused' ||
+    (headline?.kind === 'refusals' && headline.handling === 'refused') ||
     (headline?.kind === 'writes_refused' && !STALE.has(headline.reason))
-  const sentences: string[] = []
-  if (writes + leases > 0 && !(isAboutThem && headline.count === writes + leases)) {
-    const counts = [
-      ...(writes > 0 ? [countOf(writes, 'write')] : []),
-      ...(leases > 0 ? [countOf(leases, 'lease request')] : []),
-    ]
-    const cause = leases > 0 ? 'a stale token or a held lease' : 'a stale token'
-    const was = writes + leases === 1 ? 'was' : 'were'
-    sentences.push(
-      `Within 26 hours, ${listNames(counts)} ${was} refused for a reason other than ${cause}.`,
-    )
-  }
-  const listed = listFirst(
-    names.map((name) => readable(name, 40)),
-    3,
-  )
-  if (names.length === 1) sentences.push(`The name ${listed} is not allowed.`)
-  else if (names.length > 1) sentences.push(`The names ${listed} are not allowed.`)
-  return sentences
+  const names = describeRefusedNames(overview)
+  if (writes + leases === 0 || (isAboutThem && headline.count === writes + leases)) return names
+  return [
+    `In the last 26 hours, ${countRefused(writes, leases)}, ${notCounting(leases)}.`,
+    ...names,
+  ]
+}
+
+/** Explains the count in "Writes pass, but …". */
+function describeCount({ refused }: Overview): string[] {
+  const { writes = 0, leases = 0 } = refused ?? {}
+  return writes + leases === 0 ? [] : [`That is for the last 26 hours, ${notCounting(leases)}.`]
+}
+
+/** `2 writes and 1 lease request were refused` */
+function countRefused(writes: number, leases: number): string {
+  const counts = [
+    ...(writes > 0 ? [countOf(writes, 'write')] : []),
+    ...(leases > 0 ? [countOf(leases, 'lease request')] : []),
+  ]
+  return `${listNames(counts)} ${writes + leases === 1 ? 'was' : 'were'} refused`
+}
+
+function notCounting(leases: number): string {
+  return `not counting stale writes${leases > 0 ? ' or requests for a held lease' : ''}`
+}
+
+function describeRefusedNames({ refused }: Overview): string[] {
+  const names = (refused?.names ?? []).map((name) => `"${readable(name, 40)}"`)
+  if (names.length === 0) return []
+  const listed = listFirst(names, 3)
+  return [
+    names.length === 1
+      ? `The name ${listed} is not allowed.`
+      : `The names ${listed} are not allowed.`,
+  ]
 }
 
 function describePassed({ routes, now }: Overview): string {
@@ -109,10 +142,7 @@ function countStale({ refusals }: RouteView): number {
 /** Completes "Writes pass, but …". */
 function describeRefusals({ refused, findings, routes, now }: Overview): string | undefined {
   const { writes = 0, leases = 0 } = refused ?? {}
-  if (leases > 0) {
-    const kind = writes > 0 ? 'request' : 'lease request'
-    return `${countOf(writes + leases, kind, 'was', 'were')} refused`
-  }
+  if (leases > 0) return countRefused(writes, leases)
   const invalid = findings.find((one) => one.kind === 'invalid_requests')
   const age = (at: string) => ago(at, Date.parse(now))
   if (writes === 0) return invalid && `an invalid request was refused ${age(invalid.until)}`
@@ -131,6 +161,25 @@ function describeTimeout({ routes, now }: Overview): string | undefined {
   const last = maxBy(timeouts, ({ at }) => Date.parse(at))
   if (last === undefined || !isRecent(Date.parse(last.at), Date.parse(now))) return undefined
   return `A write to ${nameRoute(last.route)} timed out ${ago(last.at, Date.parse(now))}.`
+}
+
+/** For so long, a failure is stated even if later writes have worked: they may be those of other workers. */
+const JUST_FAILED_MS = 5 * MINUTE
+
+/** `describeTimeout` has the failures that were timeouts. */
+function describeFailure(overview: Overview): string | undefined {
+  const now = Date.parse(overview.now)
+  const failures = overview.routes
+    .flatMap(({ route, lastFailureAt: at, lastTimeoutAt, lastSuccessAt = '' }) =>
+      at === undefined || at === lastTimeoutAt ? [] : { route, at, isLast: lastSuccessAt < at },
+    )
+    .filter(({ at, isLast }) =>
+      isLast ? isRecent(Date.parse(at), now) : now - Date.parse(at) < JUST_FAILED_MS,
+    )
+  const last = maxBy(failures, ({ at }) => Date.parse(at))
+  if (last === undefined) return undefined
+  const since = last.isLast ? ', and none has worked there since' : ''
+  return `A write to ${nameRoute(last.route)} got a 5xx or no response ${ago(last.at, now)}${since}.`
 }
 
 /** What only a worker sends comes first, and what any scanner sends comes last. */

@@ -97,7 +97,7 @@ test('a write that timed out may land after that of a newer owner', () => {
 test('a blocked scope also gets advice on its refusals', () => {
   const missing = sent({ event: 'write_refused', result: 'missing' })
   const { advice } = diagnose([missing, ...BLOCKED.history], BLOCKED)
-  assert.match(advice.join(), /^Wait .*Make 10\.1\.4\.9 send a token/)
+  assert.match(advice.join(), /^Wait .*If 10\.1\.4\.9 still sends no token/)
 })
 
 test('a refused late write does not hide one that was forwarded', () => {

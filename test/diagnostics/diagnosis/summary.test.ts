@@ -30,13 +30,13 @@ const lines = (overview: Overview) => {
 
 const HEALTHY = `5,000 writes have passed the fence since ${zonedTime(NOW - 3_600_000, NOW)}.`
 
-const ALLOWED = "older writes or a silent holder's lease block them."
+const ALLOWED = 'are waiting for the previous ones.'
 
 describe('the first thing to read', () => {
   it('is the long waits, and then the short ones', () => {
     assert.deepEqual(lines(INCIDENT), [
       'New owners are blocked in two scopes.',
-      `In /jobs/204 and /jobs/17, ${ALLOWED}`,
+      `The new owners of "/jobs/204" and "/jobs/17" ${ALLOWED}`,
       'Blocked',
       '  /jobs/17: worker-c has waited for 4 min 34 s',
       '  /jobs/204: worker-x has been silent for 2 h',
@@ -70,7 +70,7 @@ describe('the first thing to read', () => {
     assert.equal(judge(queued, '03:12:40'), 'warning scopes_waiting')
     assert.deepEqual(lines({ ...CALM, busy: [BLOCKED], now: iso('03:17:00') }).slice(0, 3), [
       'One scope is stuck.',
-      'New owners have waited for longer than the settings allow in /jobs/17.',
+      'New owners have waited for longer than the settings allow in "/jobs/17".',
       'Stuck',
     ])
   })
@@ -117,7 +117,8 @@ describe('the first thing to read', () => {
   it('does not count those who wait in line, or a takeover of a few seconds, as stuck', () => {
     const inLine = { ...LATE, asking: [{ holder: 'worker-n', since: iso('03:00') }] }
     const since = iso('03:12:36')
-    const fresh = { ...BLOCKED, raisedAt: since, asking: [{ holder: 'worker-c', since }] }
+    const writes = BLOCKED.writes.map((write) => ({ ...write, since, silentSince: since }))
+    const fresh = { ...BLOCKED, writes, raisedAt: since, asking: [{ holder: 'worker-c', since }] }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [inLine, fresh] }), [
       'All is well.',
       HEALTHY,
@@ -125,6 +126,15 @@ describe('the first thing to read', () => {
       '  /jobs/17: worker-c has waited for 4 s',
       'Queued for a lease',
       '  /jobs/88: worker-n has waited for 12 min',
+    ])
+  })
+
+  it('is a new owner who has just begun to wait, if the API has long been silent', () => {
+    const since = iso('03:12:36')
+    const fresh = { ...BLOCKED, raisedAt: since, asking: [{ holder: 'worker-c', since }] }
+    assert.deepEqual(lines({ ...CALM, recent: [], busy: [fresh] }).slice(0, 2), [
+      'New owners are blocked in one scope.',
+      'The new owner of "/jobs/17" is waiting for the previous one.',
     ])
   })
 
@@ -138,7 +148,7 @@ describe('the first thing to read', () => {
     }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [slow] }), [
       'Writes in one scope have no response yet.',
-      'The API has been silent for over 30 s in /jobs/17.',
+      'The API has been silent for over 30 s in "/jobs/17".',
       'No response yet',
       '  /jobs/17: mark 42, raised 4 min 34 s ago by worker-b',
     ])
@@ -190,7 +200,7 @@ describe('the first thing to read', () => {
     }
     assert.deepEqual(lines({ ...CALM, leases: false, recent: [], busy: [closed] }), [
       'Nobody can write to one scope.',
-      'In /jobs/5, an operator has locked out the last owner, and there is no new one yet.',
+      'In "/jobs/5", an operator has locked out the last owner, and there is no new one yet.',
       'Locked out manually',
       '  /jobs/5: mark 50, raised 11 min ago by alice',
     ])
@@ -203,7 +213,7 @@ describe('the first thing to read', () => {
     const busy = Array.from({ length: 100 }, (_, i) => ({ ...SILENT, scope: `/jobs/${i}` }))
     assert.deepEqual(lines({ ...INCIDENT, busy }).slice(0, 2), [
       'New owners are blocked in 100 or more scopes.',
-      `In /jobs/0, /jobs/1, /jobs/2 and others, ${ALLOWED}`,
+      `The new owners of "/jobs/0", "/jobs/1", "/jobs/2" and others ${ALLOWED}`,
     ])
   })
 })

@@ -127,7 +127,7 @@ async function withWrongMark(t: TestContext) {
 
 staging('a mark that is too high: a higher generation', {}, async (t) => {
   const proxy = await withWrongMark(t)
-  assert.match(await proxy.status('mark_too_high'), /higher generation: 1\.N instead of N/)
+  assert.match(await proxy.status('mark_too_high'), /higher generation\. .* 1\.N instead of N/)
   assert.equal(await proxy.send('1.44'), 200)
   await proxy.expectAllWell()
   assert.equal(await proxy.send(43), 409)

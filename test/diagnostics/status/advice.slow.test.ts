@@ -22,10 +22,7 @@ test('a writer without a token may need no fence, and is never offered a route t
   const it = await observe(t)
   await send(it, 'POST /api/v2/alerts', 'Prometheus/2.42.0')
   const text = await status(it)
-  assert.match(
-    text,
-    /changes nothing that a job under a lock changes, point it at the API directly/,
-  )
+  assert.match(text, /never changes data that a lock protects, point it at the API directly/)
   assert.match(text, /"Writers that need no fence"/)
   assert.doesNotMatch(text, /: pass/)
 })
@@ -62,7 +59,7 @@ test('before the step to enforce, status names the requests that have not come w
   const text = await status(it)
   assert.match(
     text,
-    /- POST \/api\/v2\/alerts \(Prometheus\/2.42.0\) has not come with a token since.*\n.*without --observe/,
+    /- POST \/api\/v2\/alerts \(Prometheus\/2.42.0\) came without a token, and no corrected.*\n.*without --observe/,
   )
   assert.doesNotMatch(text, /Every write after|\(amtool\)/)
 
@@ -70,7 +67,7 @@ test('before the step to enforce, status names the requests that have not come w
   assert.match(await status(it), /would have passed[^]*What to do\n {2}- When every job .*\n.*\n$/)
 
   await send(it, 'DELETE /api/v2/silence/9', 'amtool')
-  assert.match(await status(it), /Make 10.0.0.1 \(amtool\) send a token/)
+  assert.match(await status(it), /If 10.0.0.1 \(amtool\) still sends no token/)
 })
 
 test('status does not advise to enforce while the API rejects every write with a token', async (t) => {
@@ -90,11 +87,11 @@ test('status does not advise to enforce while the API rejects every write with a
   assert.match(await status(it), /without --observe/)
 })
 
-test('a token on one search is not reported for another', async (t) => {
+test('after a search with a token, the route for another search still fences tokens', async (t) => {
   const it = await observe(t)
   await send(it, 'POST /runs/search', 'job', 'maintenance')
   await send(it, 'POST /experiments/search', 'reader')
-  assert.match(await status(it), /a request with "search" in its last path segment has come with/)
+  assert.match(await status(it), /requests that have a token stay fenced/)
 })
 
 test('if a flag replaces the routes of the file, status says so, and keeps them', async (t) => {
@@ -122,7 +119,7 @@ test('a file with routes gets its names in the file, and keeps those that it has
 test('a name that is not allowed may be a typo', async (t) => {
   const it = await observe(t)
   await send(it, 'POST /silences', 'job', 'maintenence')
-  assert.match(await status(it), /send an allowed name.*maintenance and .*--declare.*spelling/)
+  assert.match(await status(it), /sends no allowed name.*maintenance and .*--declare.*spelling/)
   await it.restart({ routes: [{ path: '/**', declare: NAMES }] }, { observe: true })
   assert.match(await status(it), /add its name to declare in \/etc\/fencing.yaml.*spelling/)
 })

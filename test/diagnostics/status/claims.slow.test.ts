@@ -38,8 +38,11 @@ describe('the headline', () => {
       await it.repeat(2, WRITE, 42)
     }
     const text = await statusOf(it)
-    assert.match(text, /^Writes pass, but 12 were refused, the last 2 s ago\. Within 26 hours/)
-    assert.match(text, /What to do\n {2}- Make 10\.0\.0\.3 send a token/)
+    assert.match(
+      text,
+      /^Writes pass, but 12 were refused, the last 2 s ago\. That is for the last 26 hours/,
+    )
+    assert.match(text, /What to do\n {2}- If 10\.0\.0\.3 still sends no token/)
     await it.expect('note refusals')
     it.pass(26 * HOUR)
     assert.match(await statusOf(it), /^All is well/)
@@ -53,7 +56,7 @@ describe('the headline', () => {
     for (const text of [await statusOf(it), (await it.run('status --verbose')).text]) {
       assert.match(
         text,
-        /^Writes pass, but 20 lease requests were refused\..* report is not allowed/,
+        /^Writes pass, but 20 lease requests were refused\..* "report" is not allowed/,
       )
       assert.match(text, /What to do\n.*no other name protects, add its name to --declare/)
     }
@@ -66,7 +69,7 @@ describe('the headline', () => {
     await it.send(WRITE, undefined, '10.0.0.3')
     await it.send(WRITE, token, undefined, BACKUP)
     const text = await statusOf(it)
-    assert.match(text, /Make 10\.0\.0\.3 send a token/)
+    assert.match(text, /If 10\.0\.0\.3 still sends no token/)
     assert.match(text, /If a name is misspelt/)
   })
 
@@ -104,7 +107,7 @@ describe('the headline', () => {
     await acquire(it.port, { scope: '/jobs/17' })
     assert.match(
       await statusOf(it),
-      /^All is well.*\n1 replica answered\. It created a new store at 09:14 UTC\.\n/,
+      /^All is well.*\n1 replica answered\. It created a new store at 09:14 UTC, /,
     )
     const refused = it.log.filter(({ event }) => event === 'lease_refused')
     assert.deepEqual(
@@ -112,7 +115,7 @@ describe('the headline', () => {
       ['409'],
     )
     await it.restart()
-    assert.match(await statusOf(it), /^All is well.*\n1 replica answered\.\n/)
+    assert.match(await statusOf(it), /^All is well.*\n1 replica answered\. GET/)
   })
 })
 
@@ -160,7 +163,7 @@ describe('the short form', () => {
   test('says where the steps are if no route can keep the scopes', async (t) => {
     const it = await stage(t)
     await it.repeat(12, 'POST /import', 51)
-    assert.match((await it.run('status')).text, /follow the steps under "Notes"/)
+    assert.match((await it.run('status')).text, /see "Notes" in status --verbose/)
     assert.match((await it.run('status --verbose')).text, /\nNotes\n.*\n.*first stop the workers/)
   })
 

@@ -250,10 +250,10 @@ async function follow(t: TestContext, [start, file]: [string, string?], story: S
     const steps = readSteps(status)
     const find = (words: RegExp) => steps.find(({ text }) => words.test(text))
     const run = steps.find(({ command }) => command.startsWith('fencing-proxy run'))
-    const asksToken = !job.hasTokens && find(/^Make .* send a token/)
+    const asksToken = !job.hasTokens && find(/^If .* still sends? no token/)
     const step =
       (prefersPaths ? find(/^Or, for the stricter/) : undefined) ??
-      find(/name of its worker's lock|^(If they are yours|To fence them), (?!first)/) ??
+      find(/writes by lock name|^(If they are yours|To fence them), (?!first)/) ??
       (asksToken || undefined) ??
       (reads.length > 0 ? find(/^Move what|only read.*\? If so/) : undefined) ??
       find(/^When every job has run once/) ??

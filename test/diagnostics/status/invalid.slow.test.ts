@@ -41,7 +41,7 @@ test('status says that invalid requests are refused even while observing', async
   await it.expect('warning not_enforcing', 'warning invalid_requests')
   assert.match(
     (await it.run('status')).text,
-    /^Not enforcing yet.* 1 write was refused for a reason/,
+    /^Not enforcing yet.* 1 write was refused, not counting stale/,
   )
   it.assertOutput('invalid')
 })

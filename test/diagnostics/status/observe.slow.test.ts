@@ -98,7 +98,7 @@ test('with --declare, status says what each writer lacks, asks about reads, and 
   await it.send('POST /api/v2/silences', 5, '10.0.0.1', named)
   assert.match(
     (await it.run('status')).text,
-    /POST \/query and POST \/runs\/search have not come with a token since[^]* without --observe/,
+    /POST \/query and POST \/runs\/search came without a token[^]* without --observe/,
   )
   it.assertOutput('declared')
 })

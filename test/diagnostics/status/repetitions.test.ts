@@ -52,7 +52,7 @@ test('once the API responds again, nothing advises to start it', () => {
   send(it, 20, { kind: 'unsent', why: 'unreachable' })
   assert.deepEqual(read(it.conclude()), {
     titles: ['The API cannot be reached.'],
-    advice: ['Correct this error, and send a request through the proxy.'],
+    advice: ['Make the API reachable, and then send a request through the proxy.'],
   })
   send(it, 1, OK)
   assert.deepEqual(read(it.conclude()), {

@@ -23,12 +23,12 @@ test('a mistyped URL is told once, beside its row in the table', async (t) => {
   const text = await inTerminal(it)
   assert.match(
     text,
-    /^Writes are refused\. .* without a route .* 2 writes were refused for a reason/,
+    /^Writes are refused\. 1 write with a token matched no route, .* 2 writes were refused, not counting stale/,
   )
-  assert.equal(text.match(/without a route/g)?.length, 1)
+  assert.ok(text.split(' ').length < 165, text)
   assert.match(
     text,
-    /What to do - If 10\.0\.0\.1 uses a wrong URL, correct it\..* More: fencing-proxy status --verbose $/,
+    /What to do - If the writes of 10\.0\.0\.1 are yours, correct their URL, .* must share a scope, .* More: fencing-proxy status --verbose $/,
   )
   await it.run('status')
   await it.run('status --verbose')
@@ -42,7 +42,7 @@ test('a scan leaves the verdict short, and gets no route', async (t) => {
   const text = await inTerminal(it)
   assert.match(
     text,
-    /^Writes pass, but .* 60 writes were refused for a reason other than a stale token/,
+    /^Writes pass, but 60 were refused, .* last 26 hours, not counting stale writes/,
   )
   assert.doesNotMatch(text, /path:|my-lock/)
   assert.ok(text.split(' ').length < 190, text)
@@ -86,7 +86,10 @@ test('the step to enforce names the time to wait', async (t) => {
   const settings = { upstream: { responseTimeout: '20s' }, fence: { settle: '100s' } }
   const it = await stage(t, settings, { observe: true })
   await it.send('PUT /jobs/17/state', 42)
-  assert.match(await inTerminal(it), /stop all writes, and wait 2m\. Then restart/)
+  assert.match(
+    await inTerminal(it),
+    /stop all writes, and wait 2m for open ones to end\. Then restart/,
+  )
 })
 
 test('one name that the API rejects is not blamed on the Host header', async (t) => {
@@ -104,6 +107,6 @@ test('show does not say that there is nothing to do, beside a finding about the 
   await it.send('PUT /jobs/17/state', 42)
   await it.repeat(12, 'PUT /jobs/18/state', undefined, '10.0.0.2')
   const { text } = await it.run('show /jobs/17')
-  assert.match(text, /Writes are refused[^]*What to do\n {2}- Make 10\.0\.0\.2 send a token/)
+  assert.match(text, /Writes are refused[^]*What to do\n {2}- If 10\.0\.0\.2 still sends no token/)
   assert.doesNotMatch(text, /Nothing/)
 })

@@ -115,7 +115,7 @@ describe('beside 0.3.0 and later releases', { skip: lackingHistory() }, async ()
       for (const line of ['status', 'status --verbose'])
         assert.match(
           await read(proxy, line, CLI),
-          /Not enforcing yet[^]*What to do[^]*send a token/,
+          /Not enforcing yet[^]*What to do[^]*sends no token/,
         )
     })
 

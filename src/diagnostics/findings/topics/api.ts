@@ -20,6 +20,7 @@ import {
   type RouteRecord,
   type SlowWrite,
 } from '../../records/types.ts'
+import { inSequence } from '../../remedies/advice.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
 import { resolveExample } from '../../routes/example.ts'
 import type { Overview } from '../../views.ts'
@@ -69,7 +70,7 @@ export function describeUnreachable(
     replica !== undefined || reason.includes(upstream) ? '' : ` to ${readable(upstream, 100)}`
   return {
     title: severity === 'action' ? 'The API cannot be reached.' : 'The API could not be reached.',
-    text: `${where}${countOf(count, 'request')} found no connection${api}, the last ${ago(until, now)}. ${sentence(readable(reason, 300))}`,
+    text: `${where}${countOf(count, 'request')} could not connect${api}, the last ${ago(until, now)}. ${sentence(readable(reason, 300))}`,
     advice: remedyFor('no_connection'),
   }
 }
@@ -179,12 +180,15 @@ export function describeTimeLimit(finding: TimeLimit, _: Overview, now: number):
   const ends = 'This finding ends when the limit is higher, or 26 hours after the last such write.'
   if (kind === 'response_timeout') {
     return {
-      title: "A write has outlasted responseTimeout, and can land after a newer owner's.",
-      text: `${write} got no complete response in ${limit}, ${ago(at, now)}, and no settle is set.`,
+      title: "A write has timed out, and the API may still apply it after a newer owner's write.",
+      text: `${write} got no complete response within responseTimeout (${limit}), ${ago(at, now)}, and no settle is set.`,
       detail: ends,
-      advice: [
-        { what: `Raise upstream.responseTimeout, or set ${settle}, above the longest write.` },
-      ],
+      advice: inSequence([
+        { what: 'Check whether the API hangs, and read its log.' },
+        {
+          what: `If writes can take this long, set upstream.responseTimeout or ${settle} higher than the longest write takes.`,
+        },
+      ]),
     }
   }
   const took = duration(durationMs, 'exact')
@@ -221,7 +225,7 @@ export function describeUnfinished(
         }
   return {
     title: `The API may keep working after a ${status}.`,
-    text: `A write to ${nameRoute(route)} got one ${ago(at, now)}, and no settle is set.`,
+    text: `A write to ${nameRoute(route)} got that status ${ago(at, now)}, and no settle is set.`,
     detail: 'The proxy cannot see when that work ends.',
     advice: [remedy],
   }

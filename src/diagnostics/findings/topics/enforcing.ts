@@ -119,8 +119,7 @@ const ALL_PASS: Described = {
   text: 'Every route has mode: pass, so no token is compared or recorded.',
   advice: [
     {
-      what: 'Remove mode: pass from the routes that write.',
-      why: 'To try that first, use mode: observe.',
+      what: 'On the routes that write, replace mode: pass with mode: observe. Or remove it, to enforce at once.',
     },
   ],
 }
@@ -219,10 +218,11 @@ function warnOfUncorrected({ findings }: Overview): Advice[] {
       ),
     )
     if (requests.length === 0) return []
-    const how =
-      finding.reason === 'missing' ? 'with a token since' : 'since in a form that would pass'
-    const [has, it] = requests.length === 1 ? ['has', 'it'] : ['have', 'them']
-    return { what: `${listFirst(requests)} ${has} not come ${how}, so enforcing may refuse ${it}.` }
+    const how = finding.reason === 'missing' ? 'without a token' : 'in a form that would not pass'
+    const it = requests.length === 1 ? 'it' : 'them'
+    return {
+      what: `${listFirst(requests)} came ${how}, and no corrected request has followed, so enforcing may refuse ${it}.`,
+    }
   })
 }
 
@@ -235,7 +235,7 @@ function enforce(
 ): Advice {
   const also = hasWarnings ? ', and you have corrected or moved those writers' : ''
   const waitMs = settings.longestWaitMs ?? settings.responseTimeoutMs + settings.settleMs
-  const first = `When every job has run once${passing === undefined ? '' : ` since ${passing}`}${also}, stop all writes, and wait ${formatDuration(waitMs)}.`
+  const first = `When every job has run once${passing === undefined ? '' : ` since ${passing}`}${also}, stop all writes, and wait ${formatDuration(waitMs)} for open ones to end.`
   const why =
     'The proxy knows nothing about a job that has not run yet, and will not wait for writes that it has only observed.'
   if (!byFlag)

@@ -216,7 +216,7 @@ export function describeUnordered(finding: Refusals, _: Overview, now: number): 
   const advice = remedyFor('landed_late')
   if (kind === 'stale_forwarded') {
     const text = `${countOf(count, 'stale write')} ${from} ${count === 1 ? 'was' : 'were'} forwarded, ${last}.`
-    return { title: `Late writes were let through${when}.`, text, advice }
+    return { title: `Stale writes were let through${when}.`, text, advice }
   }
   return {
     title: `Writes of two owners overlapped${when}.`,

@@ -36,7 +36,7 @@ export function describeScopes(
   const isOne = scopes.length === 1 && !isCut
   const count = isCut ? `${scopes.length} or more scopes` : counted(scopes.length, 'scope')
   const where = listFirst(
-    scopes.map((one) => readable(one)),
+    scopes.map((one) => `"${readable(one)}"`),
     3,
   )
   const advice = [{ what: `Look at ${readable(scope)}.`, command: command('show', scope) }]
@@ -50,14 +50,17 @@ export function describeScopes(
     case 'scopes_waiting':
       return {
         title: `New owners are blocked in ${count}.`,
-        text: `In ${where}, older writes or a silent holder's lease block them.`,
+        text:
+          scopes.length === 1
+            ? `The new owner of ${where} is waiting for the previous one.`
+            : `The new owners of ${where} are waiting for the previous ones.`,
         detail: 'The settings allow that, and it ends by itself.',
         advice,
       }
     case 'mark_too_high':
       return {
         title: scopes.length === 1 ? 'A mark seems too high.' : 'Several marks seem too high.',
-        text: `Rising tokens stay far below the mark in ${where}, so each new owner counts as stale.`,
+        text: `New tokens are far below the mark of ${where}, so each new owner counts as stale.`,
         detail:
           'Either the lock service has begun to count again, or a client has sent a wrong token.',
         advice: [...remedyFor(kind, { scope, overview }), ...advice],

@@ -335,11 +335,12 @@ export function describeRefused(
   const { reason, count, writes = count, name } = finding
   const route = name === undefined ? finding.route : finding.route.replace(underName(name), '')
   const isExplained = reason === 'stale' && overview.findings.some(blamesMark)
-  const which = route === NO_ROUTE ? 'with a token but without a route' : `to ${nameRoute(route)}`
+  const which = route === NO_ROUTE ? 'with a token and no route' : `to ${nameRoute(route)}`
   const refused = count < writes ? 'are often refused' : 'are refused'
   const who = nameWriters(finding)
+  // A few writes without a route are more likely to have a wrong URL. The notes have the route for them.
   const advice =
-    reason === 'unmatched'
+    reason === 'unmatched' && finding.severity === 'action'
       ? remedyUnrouted(who, overview)
       : remedyFor(reason, { who, route, overview })
   return {
@@ -359,7 +360,7 @@ function blamesMark({ kind, severity }: Finding): boolean {
   return severity === 'action' && (kind === 'below_floor' || kind === 'mark_too_high')
 }
 
-const RECOVERY = 'This finding ends at the latest when five writes in a row work.'
+const RECOVERY = 'This finding ends after five successful writes in a row, or sooner.'
 
 /** Follows the route in a finding about one name, so that a `status` of 0.4.0 does not blame the whole route. */
 export function underName(name: string): string {
@@ -370,13 +371,20 @@ function nameWrites({ name }: ApiFailing | WritesRefused): string {
   return name === undefined ? 'Writes' : `The writes of ${readable(name)}`
 }
 
-/** `None of the last 200 writes to /jobs has worked: 200 were stale, the last 1 s ago.` */
+/** `The last 200 writes to /jobs were stale, most recently 1 s ago.` */
 function describeCounts(finding: ApiFailing | WritesRefused, where: string, now: number): string {
   const { count, until, reason, writes = count, reasons, name } = finding
   const which = name === undefined ? where : 'under that name'
   const say = (counts: string) => sentence(`${atReplica(finding)}${counts} ${ago(until, now)}`)
+  const isAlike = count === writes && (writes === 1 || reasons?.length === 1)
+  const when = writes === 1 ? '' : ' most recently'
+  if (isAlike && reason === 'unmatched' && name === undefined)
+    return say(
+      `${thousands(count)} write${count === 1 ? '' : 's'} with a token matched no route,${when}`,
+    )
   if (writes === 1) return say(`the last write ${which} ${describeFailure(reason, 1)},`)
   const last = `the last ${thousands(writes)} writes ${which}`
+  if (isAlike) return say(`${last} ${describeFailure(reason, count)},${when}`)
   const share =
     count === writes
       ? `none of ${last} has worked`
@@ -390,7 +398,7 @@ function describeCounts(finding: ApiFailing | WritesRefused, where: string, now:
       .map((one) => `${thousands(one.count)} ${describeFailure(one.reason, one.count)}`),
     ...(others > 0 ? [`${thousands(others)} failed otherwise`] : []),
   ]
-  return say(`${share}: ${listNames(parts)}, the last`)
+  return say(`${share}: ${listNames(parts)}, most recently`)
 }
 
 const MAX_REASONS = 4
@@ -398,15 +406,16 @@ const MAX_REASONS = 4
 const FAILURES: ReadonlyMap<string, string> = new Map([
   ['reset', 'lost the connection to the API'],
   ['timeout', 'timed out'],
-  ['unreachable', 'found no connection to the API'],
+  ['unreachable', 'could not connect to the API'],
   ['missing', 'had no token'],
+  ['malformed', 'had a malformed token'],
 ])
 
 /** Completes "3 …". */
 function describeFailure(reason: string, count: number): string {
   const were = count === 1 ? 'was' : 'were'
   if (reason === 'stale') return `${were} stale`
-  if (reason === 'unmatched') return `${were} refused`
+  if (reason === 'unmatched') return 'matched no route'
   if (Number(reason) > 0) return `got ${readable(reason)} from the API`
   return FAILURES.get(reason) ?? `${were} refused (${nameReason(reason)})`
 }

@@ -48,6 +48,7 @@ export const CLAIMS = {
   invalidListed: 'every request that is not valid HTTP is counted',
   lostWork: 'the first line counts what was refused within 26 hours, apart from stale writes',
   allIsWell: '"All is well" only if nothing was refused within 26 hours, apart from stale writes',
+  justFailed: '"All is well" only if no write has just failed at the API',
   refusedName: 'a name that was not allowed is shown for 26 hours, and no other is',
   totals: 'the totals are true',
   totalsKept: 'no total shrinks, also when its rows are gone',
@@ -80,6 +81,7 @@ export function checkRules(look: Look, previous: Look | undefined, tested: Set<C
     ...refusalsAreCounted(look),
     ...invalidRequestsAreCounted(look, evidence),
     ...lostWorkIsCounted(look, evidence),
+    ...failuresAreStated(look, evidence),
     ...totalsAreKept(look, previous),
   ]
   for (const [claim] of verdicts) tested.add(claim)
@@ -349,6 +351,16 @@ function* lostWorkIsCounted(look: Look, { fresh, unexpired }: Evidence): Iterabl
   const isShown = (name: string) => names.includes(name) && firstLine.includes(name)
   const areTrue = namesIn(least).every(isShown) && names.every((one) => namesIn(most).includes(one))
   if (namesIn(most).length + names.length > 0) yield ['refusedName', areTrue, facts]
+}
+
+function* failuresAreStated(
+  { isCalm, text, ledger, now }: Look,
+  { fresh }: Evidence,
+): Iterable<Verdict> {
+  const failed = fresh.findLast((one) => isWrite(one) && one.hasArrived && hasApiFailed(one))
+  if (!isCalm || failed === undefined || now - failed.at > 4 * MINUTE || !ledger.isCurrent(failed))
+    return
+  yield ['justFailed', text.startsWith('Writes pass, but'), JSON.stringify(failed)]
 }
 
 function* totalsAreKept(look: Look, previous: Look | undefined): Iterable<Verdict> {
