@@ -223,7 +223,7 @@ test('status does not advise a reset while the floor refuses all writes', async 
   assert.ok(overview.findings.some(({ kind }) => kind === 'writes_refused'))
   const advice = JSON.stringify(describeStatus(overview).advice)
   assert.match(advice, /higher generation/)
-  assert.doesNotMatch(advice, /reset it|--yes/)
+  assert.doesNotMatch(advice, /reset the mark|--yes/)
 })
 
 test('below_floor also reports what an observed route would refuse', async (t) => {

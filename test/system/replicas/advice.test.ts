@@ -52,7 +52,7 @@ for (const { name, skip, start } of LOSING_SERVERS) {
       const next = await fleet.join()
       assert.equal(await verdict(next, '7'), 409)
       assert.equal(await verdict(next, '50'), 200)
-      assert.match(output, /stop all proxies before the right one returns/)
+      assert.match(output, /stop all proxies, and only then bring the right store back/)
       assert.match(reason, /stop all replicas before the right one returns/)
     })
 
@@ -73,7 +73,7 @@ for (const { name, skip, start } of LOSING_SERVERS) {
       const next = await fleet.join()
       assert.equal(await verdict(next, '50'), 409)
       assert.equal(await verdict(next, '1.51'), 200)
-      assert.match(output, /only if .* no shared store has returned while one still ran/)
+      assert.match(output, /If .* no shared store came back while a proxy still ran, wait/)
     })
 
     test(`a resume says that ${name} already had the generation, and advises a higher one`, async (t) => {
