@@ -10,7 +10,7 @@ import { HOUR, stage, type Stage } from './stage.ts'
 const OBSERVE = { observe: true }
 const TIMESTAMP = 1_798_400_000
 
-const BLAME = /late write|old owner|did not notice/i
+const BLAME = /late write|stale writes were let through|old owner|did not notice/i
 const ENFORCE = /without --observe|mode: enforce/
 
 async function send(it: Stage, tokens: readonly (number | string)[], job = 17) {
