@@ -89,7 +89,7 @@ export function runInjectCheck(inputs: readonly Input[], flags: InjectorFlags): 
   const warnings = [...checked.warnings, ...(flags.strict === true ? [] : doubts.map(formatDoubt))]
   if (doubts.length > 0) warnings.push(INCOMPLETE)
   if (output.length > 0) return { code: 1, output, messages: warnings }
-  if (doubts.length > 0) return { code: 0, output, messages: warnings }
+  if (doubts.length > 0) return { code: 0, output, messages: [...warnings, ...checked.unjudged] }
   // Say how much was checked: silence would look like safety even if nothing was.
   const messages: string[] = []
   const none = 'no way around the fence was found'

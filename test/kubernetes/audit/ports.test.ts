@@ -97,6 +97,14 @@ test('the verdict lists the open ports of the app that it has not judged', () =>
   assert.deepEqual(unjudged(pods, service('grpc'), policy(15080, 15081)), [])
 })
 
+test('an incomplete audit also lists the ports that it has not judged', () => {
+  const other = { name: 'other', image: 'other:1', ports: [{ containerPort: 7000 }] }
+  const objects = [withPort('grpc', 9090, other), service(7000), policy(15080, 7000, 9090)]
+  assertNotChecked(/container/, ...objects)
+  const { messages } = runInjectCheck(textOf(objects), FLAGS)
+  assert.match(messages.join('\n'), /^not judged: open port 9090 \(grpc\)/m)
+})
+
 test('the verdict lists a port that only a Service specifies', () => {
   const objects = [withPort('metrics', 9100), service(7000), policy(15080, 9100, 7000)]
   assert.match(
