@@ -321,6 +321,8 @@ def _file_body(file, headers, cleanup):
         return body
     length = int(given["content-length"])
     if not isinstance(body, _FileRange):
+        if length == 0 and any(body):  # the headers alone would complete the request
+            raise ValueError("Content-Length is wrong: the stream is not empty")
         return _within_length(body, length)
     # A plain file may have grown since the caller measured it. But files in /proc measure 0.
     if _is_plain(file) and length > 0:

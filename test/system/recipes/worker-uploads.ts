@@ -282,6 +282,7 @@ export const PYTHON_UPLOADS: Cases = {
     OPEN: 'utf-8',
     LENGTH: '100',
   }),
+  "refuses a caller's length that would empty a pipe": refusesLength(pipe(SMALL), { LENGTH: '0' }),
   "refuses a caller's length that ends with a block of a longer pipe": refusesLength(
     pipe('a'.repeat(8_193)),
     { LENGTH: '8192' },
