@@ -231,7 +231,7 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
   ],
   marks_lost: (facts) =>
     resume(
-      'If the proxy has only opened the wrong store, stop all proxies, and only then bring the right store back. If no new owner has written meanwhile, and no shared store came back while a proxy still ran, wait until the last writes have settled, and start the proxies.',
+      'If the proxy has only opened the wrong store, stop all proxies, and only then bring the right store back. If no new owner has written meanwhile, and no shared store came back while a proxy still ran, wait for as long as the API can take to apply a write, and start the proxies.',
       facts,
     ),
   marks_lost_or_reset: (facts) =>

@@ -18,6 +18,10 @@ import { KEEP_SCOPES, KEEP_URL, remedyFor } from './remedies.ts'
 /** It stands for the name of the user's lock, and also works as it is. */
 const LOCK = 'my-lock'
 
+/** Follows advice that replaces all routes. */
+const KEEP_GET =
+  'Also keep each route that lists GET: put it last, and give it the scopes of the new route. Otherwise its requests are no longer fenced.'
+
 export function remedyNoRoute(finding: NoRoute, overview: Overview): Advice[] {
   const { unroutable } = finding
   const advice = [...askIfReads(finding, overview), ...offerRoutes(finding, overview)]
@@ -69,7 +73,8 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
   const routes = replacement === undefined ? suggestions : [replacement]
   if (routes.length === 0) return []
   const place = replacement === undefined ? 'end' : 'all'
-  const caution = describeScopes(routes, isEnforcing)
+  const keepGet = overview.fencesGet === true ? ` ${KEEP_GET}` : ''
+  const caution = describeScopes(routes, isEnforcing) + (place === 'all' ? keepGet : '')
   // Scanners send writes without a route, too.
   const lead = handling === 'refused' ? 'If they are yours,' : 'To fence them,'
   const keepsNames = replacement === undefined && (isEnforcing || routes[0]?.kind === 'declared')
@@ -99,7 +104,7 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
   return [
     ...inSequence([
       ...(isEnforcing ? prepareRenaming(lead, overview) : []),
-      ...offerDeclare(isEnforcing, next, addsLeases),
+      ...offerDeclare(isEnforcing, next, addsLeases, keepGet),
       hasLeases ? withLease : withToken,
     ]),
     ...(hasLeases ? [withToken] : []),
@@ -109,7 +114,12 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
 
 const START_JOB = `Then start each job like this. ${KEEP_URL}`
 
-function offerDeclare(isEnforcing: boolean, launch: Launch, addsLeases: boolean): Advice[] {
+function offerDeclare(
+  isEnforcing: boolean,
+  launch: Launch,
+  addsLeases: boolean,
+  keepGet: string,
+): Advice[] {
   const lead = `${isEnforcing ? 'Then, to' : 'To'} fence all writes by lock name,`
   const caution = `Replace ${LOCK} with your names. Jobs that change the same data must use the same name.`
   // Writes that pass today must not be refused before their senders have tokens.
@@ -120,7 +130,7 @@ function offerDeclare(isEnforcing: boolean, launch: Launch, addsLeases: boolean)
     const mode = observe && !launch.observe ? ', mode: observe' : ''
     const route = `{ path: '/**', declare: ['${LOCK}']${mode} }`
     const routes = [{ kind: 'declared', route }] as const
-    return adviseChange({ lead, caution, place: 'all', routes }, launch)
+    return adviseChange({ lead, caution: caution + keepGet, place: 'all', routes }, launch)
   }
   const replaces = launch.hasRoutes ? ' The flag replaces all routes.' : ''
   const shared = addsLeases ? ' With a shared store, --leases may need the setting advertise.' : ''
