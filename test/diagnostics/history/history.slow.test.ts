@@ -308,7 +308,7 @@ test('the file keeps to its size: the oldest entries of the most frequent event 
   }
   await until(() => size() <= maxBytes, 'room is given back')
   assert.deepEqual(await scopesOf(history, { events: ['raised_by_hand'] }), ['/jobs/17'])
-  const [newest, ...others] = await scopesOf(history, { limit: 1000 })
+  const [newest, ...others] = await scopesOf(history, { events: ['write'], limit: 1000 })
   assert.match(newest ?? '', /^\/9\/199\//)
   // The file has room for about 125 of them, and the last deletion can take a quarter.
   assert.ok(others.length >= 90, `${others.length}`)
