@@ -118,11 +118,14 @@ export const forgettingSettleAtStop = withCommits((commit) => {
 })
 
 /** Tells others that they may evict this session before its last writes have settled. */
-export const evictedUnsettled = withCommits((commit) =>
-  commit.opens === undefined ? commit : { ...commit, opens: withoutSettling(commit.opens) },
-)
+export const evictedUnsettled = withCommits((commit) => ({
+  ...commit,
+  ...(commit.opens !== undefined && { opens: withoutSettling(commit.opens) }),
+  // Otherwise any update of the metadata would undo the defect.
+  ...(commit.metadata !== undefined && { metadata: withoutSettling(commit.metadata) }),
+}))
 
-function withoutSettling(opens: string): string {
-  const about = JSON.parse(opens) as { silenceMs: number; sessionTtlMs: number }
+function withoutSettling(metadata: string): string {
+  const about = JSON.parse(metadata) as SessionInfo
   return JSON.stringify({ ...about, silenceMs: about.sessionTtlMs })
 }
