@@ -72,7 +72,7 @@ EXPOSE 8080
 # Each check starts Node.js, so there are few once the proxy is healthy.
 HEALTHCHECK --interval=30s --start-period=30s --start-interval=1s --timeout=3s \
   CMD ["node", "-e", "http.get('http://' + (process.env.FENCING_PROXY_ADMIN ?? '9901').trim().replace(/^[*:]*(?=[0-9]+$)/, '127.0.0.1:') + '/healthz', (response) => process.exit(response.statusCode === 200 ? 0 : 1))"]
-# A stop waits up to shutdownTimeout (30s) for writes to end. Allow more than that: docker stop -t 40.
+# A stop waits up to shutdownTimeout (30s) for writes to end. Allow more than that: docker run --stop-timeout 40.
 # src/base/v8.ts has the reasons for these options.
 ENTRYPOINT ["node", "--max-semi-space-size=4", "--v8-pool-size=1", "/app/dist/cli.js"]
 CMD ["serve", "--data", "/var/lib/fencing-proxy"]
