@@ -25,7 +25,7 @@ spec:
         # More than the longest time that the API works on one request.
         fencing-proxy.io/settle: 30s
     spec:
-      # The API must finish its writes within this time. The proxy stops after it, and needs under 2 seconds.
+      # The API must finish its writes within this time (before Kubernetes 1.33, 3 seconds earlier). The proxy stops after it.
       terminationGracePeriodSeconds: 45
       containers:
         - name: api

@@ -43,7 +43,7 @@ spec:
         # The injector mounts an empty volume at /run/app.
         fencing-proxy.io/app-socket: /run/app/api.sock
     spec:
-      # The API must finish its writes within this time. The proxy stops after it, and needs under 2 seconds.
+      # The API must finish its writes within this time (before Kubernetes 1.33, 3 seconds earlier). The proxy stops after it.
       terminationGracePeriodSeconds: 45
       # The proxy writes to the claim as user 65532, and opens the socket as a member of this group.
       securityContext: { fsGroup: 65532 }

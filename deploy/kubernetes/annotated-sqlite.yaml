@@ -43,7 +43,7 @@ spec:
         # The sidecar takes over the name of the API's port, but not its number.
         fencing-proxy.io/steering: named-port
     spec:
-      # The API must finish its writes within this time. The proxy stops after it, and needs under 2 seconds.
+      # The API must finish its writes within this time (before Kubernetes 1.33, 3 seconds earlier). The proxy stops after it.
       terminationGracePeriodSeconds: 45
       # The proxy writes to the claim as user 65532.
       securityContext: { fsGroup: 65532 }

@@ -36,7 +36,7 @@ spec:
     metadata:
       labels: { app: jobs-api }
     spec:
-      # The API must finish its writes within this time. The proxy stops after it, and needs under 2 seconds.
+      # The API must finish its requests 3 seconds before this time ends, or the proxy can be killed in its stop.
       terminationGracePeriodSeconds: 45
       securityContext: { fsGroup: 65532 }
       containers:
