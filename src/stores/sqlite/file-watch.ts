@@ -3,6 +3,7 @@
  * keeps using its descriptors, and the marks are lost at the next start. Everything here blocks.
  */
 import { closeSync, fstatSync, openSync, readSync, statSync, type BigIntStats } from 'node:fs'
+import { isMissing } from '../../base/errors.ts'
 import { walOf } from './wal.ts'
 
 /** The first pages have the stamp, which each checkpoint changes. */
@@ -72,7 +73,12 @@ export class FileWatch {
 }
 
 function statOf(path: string): BigIntStats | undefined {
-  return statSync(path, { bigint: true, throwIfNoEntry: false })
+  try {
+    return statSync(path, { bigint: true })
+  } catch (error) {
+    if (isMissing(error)) return undefined
+    throw error
+  }
 }
 
 function describeMove(path: string, opened?: BigIntStats, found?: BigIntStats): string | undefined {

@@ -17,6 +17,7 @@ import {
   statSync,
   statfsSync,
   writeSync,
+  type Stats,
 } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import Database from 'better-sqlite3'
@@ -121,8 +122,18 @@ export function openErrorOf(error: unknown, path: string): StoreError {
 /** The disk is full, fails, or has become read-only. */
 const DISK_ERRORS = /^(SQLITE_(FULL|IOERR)|ENOSPC|EDQUOT|EIO|EROFS)/
 
+/** With `throwIfNoEntry`, Node 24 would also hide that one of the path's folders is a file. */
+function statUnlessMissing(path: string): Stats | undefined {
+  try {
+    return statSync(path)
+  } catch (error) {
+    if (codeOf(error) === 'ENOENT') return undefined
+    throw error
+  }
+}
+
 function createIfMissing(path: string, create: boolean): boolean {
-  const found = statSync(path, { throwIfNoEntry: false })
+  const found = statUnlessMissing(path)
   if (found === undefined) {
     // SQLite would apply the old `-wal` to the new file.
     if (existsSync(walOf(path))) {

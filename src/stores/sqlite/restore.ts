@@ -26,7 +26,7 @@ import { dirname, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import Sqlite, { type Database } from 'better-sqlite3'
 import { formatDuration } from '../../base/duration.ts'
-import { codeOf } from '../../base/errors.ts'
+import { codeOf, isMissing } from '../../base/errors.ts'
 import { makeFolderSync } from '../../base/folder.ts'
 import { retain } from '../../base/sqlite-objects.ts'
 import { backUp } from './backup.ts'
@@ -125,14 +125,14 @@ export async function restore(
 }
 
 function checkReadable(file: string): void {
-  if (!statSync(file, { throwIfNoEntry: false })?.isFile()) {
-    throw new StoreError(`there is no file ${file}; name a backup`)
-  }
   try {
     accessSync(file, constants.R_OK)
-  } catch {
-    throw new StoreError(`this user may not read ${file}`)
+    if (statSync(file).isFile()) return
+  } catch (error) {
+    if (codeOf(error) === 'EACCES') throw new StoreError(`this user may not read ${file}`)
+    if (!isMissing(error)) throw error
   }
+  throw new StoreError(`there is no file ${file}; name a backup`)
 }
 
 /** Opens the store that is to be restored, or says why its marks cannot be read. */

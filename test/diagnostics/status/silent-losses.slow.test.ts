@@ -1,7 +1,7 @@
 /** What can lose marks in silence is reported, and ends with its remedy. */
 import assert from 'node:assert/strict'
 import { existsSync, renameSync, rmSync } from 'node:fs'
-import { copyFile, rename, rm, truncate, utimes } from 'node:fs/promises'
+import { copyFile, rename, rm, truncate, utimes, writeFile } from 'node:fs/promises'
 import { test, type TestContext } from 'node:test'
 import { leased, release } from '../../core/lease/asks.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
@@ -47,6 +47,14 @@ for (const [what, change] of Object.entries(CHANGES)) {
     assert.ok((await it.run('status')).text.includes(what))
   })
 }
+
+test('status says that the store is gone if a file has replaced its folder', async (t) => {
+  const folder = `${await temporaryFolder(t)}/store`
+  const it = await afterWrites(t, { store: { path: `${folder}/fence.db` } })
+  await rename(folder, `${folder}.away`)
+  await writeFile(folder, '')
+  assert.deepEqual(await conditionsOf(it), [CHANGED])
+})
 
 test('checkpoints, a backup, new times and a file that is moved back lose nothing', async (t) => {
   const it = await afterWrites(t)

@@ -265,6 +265,11 @@ describe('nothing is restored, and nothing changes', () => {
     }
   })
 
+  test('from a path that leads through a file, which is not blamed on the store', async () => {
+    const { backup, path } = await makeBoth({ '/a': '2' }, {})
+    await assert.rejects(restoreNow(join(backup, 'b.db'), path), /there is no file .*b\.db; name a/)
+  })
+
   test('over a file of another program', async () => {
     const { backup } = await makeBoth({ '/a': '2' }, {})
     const path = newPath()
