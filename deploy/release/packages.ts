@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import {
   cpSync,
   existsSync,
@@ -27,9 +27,6 @@ const CHECK_NODE = path.resolve('deploy/release/check-node.js')
 const MANIFEST = JSON.parse(readFileSync('package.json', 'utf8')) as Manifest
 export const VERSION = MANIFEST.version
 
-/** The Debian package is skipped if this program is missing. */
-export const DEBHELPER = '/usr/bin/dh'
-
 /** The runtime files of the packages that cannot be bundled. */
 const SQLITE = [
   'better-sqlite3/package.json',
@@ -44,10 +41,17 @@ const SQLITE = [
   'file-uri-to-path/index.js',
 ]
 
-/** Builds all packages into `out`. */
+/** Why the Debian package cannot be built here, or false. It contains the Node.js that builds it. */
+export function whyNoDebianPackage(): string | false {
+  const { status, stderr } = spawnSync(process.execPath, [CHECK_NODE], { encoding: 'utf8' })
+  if (status !== 0) return stderr.trim()
+  if (Reflect.get(process.config.variables, 'node_shared_libuv') === true)
+    return 'This Node.js needs libraries that the package would lack. Use one from nodejs.org.'
+  return !existsSync('/usr/bin/dh') && 'debhelper is missing. Install it.'
+}
+
+/** Builds the packages into `out`, the Debian package only if that is possible. */
 export function makePackages(out: string): void {
-  const hasDebhelper = existsSync(DEBHELPER)
-  if (hasDebhelper) execFileSync(process.execPath, [CHECK_NODE], { stdio: 'pipe' })
   const work = path.join(out, 'work')
   rmSync(work, { recursive: true, force: true })
   const program = path.join(work, 'program')
@@ -56,7 +60,7 @@ export function makePackages(out: string): void {
   const client = path.join(work, 'client')
   layOutClient(client)
   pack(client, out)
-  if (hasDebhelper) makeDebianPackage(program, out)
+  if (whyNoDebianPackage() === false) makeDebianPackage(program, out)
   renameSync(
     path.join(program, 'dist/sbom.cdx.json'),
     path.join(out, `fencing-proxy-${VERSION}.cdx.json`),

@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
-import { DEBHELPER, VERSION, makePackages } from './packages.ts'
+import { VERSION, makePackages, whyNoDebianPackage } from './packages.ts'
 
 const USAGE = `npm run release -- --dry-run
 npm run release -- --registry HOST/PATH
@@ -42,7 +42,8 @@ function missingPrerequisites(): string[] {
     found.push(
       `use Node.js ${node}, as the image does: the Debian package contains the one that runs this`,
     )
-  if (!existsSync(DEBHELPER)) found.push('install debhelper')
+  const noDebian = whyNoDebianPackage()
+  if (noDebian !== false) found.push(`make the Debian package possible. ${noDebian}`)
   for (const program of ['buildah', 'helm']) {
     if (!isInstalled(program)) found.push(`install ${program}`)
   }
@@ -54,7 +55,8 @@ function make(): void {
   mkdirSync(OUT, { recursive: true })
   say('Building the packages …')
   makePackages(OUT)
-  if (!existsSync(DEBHELPER)) say('There is no Debian package, because debhelper is not installed.')
+  const noDebian = whyNoDebianPackage()
+  if (noDebian !== false) say(`There is no Debian package. ${noDebian}`)
   const hasHelm = isInstalled('helm')
   if (!hasHelm) say('There are no charts, because helm is not installed.')
   for (const chart of hasHelm ? CHARTS : []) {

@@ -1,10 +1,8 @@
 /** The image and the Debian package contain the Node.js that builds them. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { DEBHELPER } from '../../deploy/release/packages.ts'
-import { temporaryFolder } from '../support/harness.ts'
 
 const CHECK = 'deploy/release/check-node.js'
 const REFUSAL = /can abort a process that uses SQLite .* Build with 24\.22 or later/
@@ -39,13 +37,7 @@ test('NODE_VERSION is the version that Dependabot has set', () => {
   assert.equal(/^ARG NODE_VERSION=(\S+)/m.exec(dockerfile)?.[1], updated)
 })
 
-const skip = !existsSync(DEBHELPER) && 'debhelper is not installed'
-
-test('no Debian package is built with a refused version', { skip }, async (t) => {
-  const out = await temporaryFolder(t)
-  const build = `import('./build/deploy/release/packages.js').then((it) => it.makePackages('${out}'))`
-  const { status, stderr } = runAs('24.21.0', '--eval', build)
-  assert.equal(status, 1)
-  assert.match(stderr, REFUSAL)
-  assert.deepEqual(readdirSync(out), [])
+test('a refused version rules out the Debian package', () => {
+  const ask = `import('./build/deploy/release/packages.js').then((it) => console.log(it.whyNoDebianPackage()))`
+  assert.match(runAs('24.21.0', '--eval', ask).stdout, REFUSAL)
 })

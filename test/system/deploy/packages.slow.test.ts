@@ -6,11 +6,11 @@ import { promisify } from 'node:util'
 import { Spec, Validation } from '@cyclonedx/cyclonedx-library'
 import { after, before, describe, test, type TestContext } from 'node:test'
 import { startUpstream, temporaryFolder, write } from '../../support/harness.ts'
-import { lacking } from '../../support/needs.ts'
+import { skipReason } from '../../support/needs.ts'
 import { runProgram, startProgram } from '../../support/program.ts'
 import { lackingHistory } from '../../support/releases.ts'
 import { readRecipe } from '../recipes/recipe.ts'
-import { DEBHELPER, VERSION, makePackages } from '../../../deploy/release/packages.ts'
+import { VERSION, makePackages, whyNoDebianPackage } from '../../../deploy/release/packages.ts'
 
 /** Installs each package in an empty place, and uses it. `npm run release` names the folder with the packages. */
 
@@ -161,7 +161,7 @@ describe('the packages', { timeout: 900_000 }, () => {
     for (const name of ['undici', 'preact', 'better-sqlite3']) assert.ok(names.includes(name), name)
   })
 
-  const skip = lacking([DEBHELPER], 'debhelper')
+  const skip = skipReason(whyNoDebianPackage())
   test('the manual names the files that it installs', { skip }, () => {
     const page = readFileSync('docs/start/install.md', 'utf8')
     const names = [...page.matchAll(/install .*\.\/(\S+)`/g)].map(([, name = '']) => name)
