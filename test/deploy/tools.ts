@@ -12,7 +12,7 @@ export const CACHE = path.join(
 
 export const NEWEST_KUBERNETES = '1.34.3'
 
-/** Where conda-forge has the programs that tests need, and its newest version. */
+/** Where conda-forge has the programs that tests need, and their usual version. */
 const PACKAGES = {
   consul: ['consul', '1.7.3'],
   helm: ['kubernetes-helm', '4.2.0'],
@@ -23,6 +23,7 @@ const PACKAGES = {
   'kube-scheduler': ['kubernetes-server', NEWEST_KUBERNETES],
   kubelet: ['kubernetes-node', NEWEST_KUBERNETES],
   meilisearch: ['meilisearch', '1.5.1'],
+  node: ['nodejs', '20.20.2'],
   temporal: ['temporalio-cli', '1.7.0'],
   weed: ['seaweedfs', '4.18'],
 } as const
@@ -72,8 +73,8 @@ function install(specification: string, folder: string): void {
         '--channel',
         'conda-forge',
         '--override-channels',
-        // The programs need no libraries but those of the system.
-        '--no-deps',
+        // The other programs need no libraries but those of the system.
+        ...(specification.startsWith('nodejs=') ? [] : ['--no-deps']),
         specification,
       ],
       { stdio: 'pipe' },

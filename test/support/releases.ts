@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { CACHE } from '../deploy/tools.ts'
+import { CACHE, provide } from '../deploy/tools.ts'
 import { whyNoHistory } from './history.ts'
 import { skipReason } from './needs.ts'
 
@@ -24,8 +24,11 @@ export type Release = (typeof RELEASES)[number]
 /** How a release is built, without its type checks. */
 function buildOf(commit: Release): string {
   if (commit === '05c7c57') return 'npx tsc --noCheck'
-  const bundle = commit === '70fe8ff' ? 'src/build.js' : 'deploy/release/bundle.js'
-  return `npx tsc --noCheck -p src/client && node ${bundle}`
+  const client = 'npx tsc --noCheck -p src/client'
+  if (commit !== '70fe8ff') return `${client} && node deploy/release/bundle.js`
+  // Its build fails on Node 24. The program that it makes runs there.
+  const node = process.versions.node.startsWith('20.') ? 'node' : provide('node', '20.20.2')
+  return `${client} && '${node}' src/build.js`
 }
 
 export const LAST_RELEASE: Release = '1d4d0ba'

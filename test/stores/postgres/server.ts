@@ -13,7 +13,7 @@ import { until, type Lifetime } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { isStopped } from '../../support/stopped.ts'
 
-const PROGRAMS = postgresqlFolder()
+const PROGRAMS = process.env['POSTGRES_BIN'] ?? postgresqlFolder()
 export const PSQL = path.join(PROGRAMS, 'psql')
 const PGBOUNCER = '/usr/sbin/pgbouncer'
 

@@ -137,6 +137,14 @@ int access(const char *path, int mode) {
   return REAL(access)(path, mode);
 }
 
+int statfs(const char *path, struct statfs *disk) {
+  int kib = 0;
+  if (REAL(statfs)(path, disk) != 0) return -1;
+  if (concerns(path) && chosen("little-free", &kib)) disk->f_bavail = kib * 1024L / disk->f_bsize;
+  return 0;
+}
+
+/* The builds of nodejs.org call this one. */
 int statfs64(const char *path, struct statfs64 *disk) {
   int kib = 0;
   if (REAL(statfs64)(path, disk) != 0) return -1;
