@@ -73,6 +73,9 @@ export class RecordKeeper {
       else if (text !== undefined) this.#warned(DAMAGED)
       this.#isRestored = true
       this.#trouble = undefined
+      // The stop came during this read, so `close` has not saved. The history still has to write the
+      // stop, and closes after that.
+      if (this.#isClosed) await this.#save()
     } catch (error) {
       if (!(error instanceof HistoryError)) throw error
       this.#trouble = error.message

@@ -170,13 +170,14 @@ test('large records are stored less often', async (t) => {
   }
 })
 
-test('nothing is stored after a stop during the first read', async (t) => {
+test('a stop during the first read stores the records of both runs, and nothing later', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] })
-  const { it, disk, keeper } = keep(t, earlierRun())
+  const { it, keeper, storedWrites } = keep(t, earlierRun())
   const started = keeper.start()
+  it.record('PUT /jobs/1', 'accepted', 'fenced')
   keeper.close()
   await started
   it.record('PUT /jobs/1', 'accepted', 'fenced')
   await nextSecond(t)
-  assert.equal(disk.text, earlierRun())
+  assert.equal(storedWrites(), 3)
 })
