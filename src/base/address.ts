@@ -7,11 +7,11 @@ export interface Address {
 
 /** A Unix socket. */
 export interface SocketPath {
-  /** Absolute. */
+  /** An absolute path. */
   readonly path: string
 }
 
-/** As the configuration spells it: `host:port`, or `unix:/run/jobs/fence.sock`. */
+/** Formats an address as in the configuration: `host:port`, or `unix:/run/jobs/fence.sock`. */
 export function formatAddress(place: Address | SocketPath): string {
   if ('path' in place) return `unix:${place.path}`
   const { host, port } = place

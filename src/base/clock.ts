@@ -1,6 +1,6 @@
 /**
- * A monotonic clock, so that a change of the wall clock cannot end settling early. It is injected, so
- * that tests can control time.
+ * A monotonic clock, so that a change of the wall clock cannot end settling early. It is injected,
+ * so that tests can control time.
  */
 export interface Clock {
   /** Milliseconds since some fixed moment. Never goes backwards. */
@@ -31,7 +31,9 @@ export function within(clock: Clock, ms: number, done: Promise<void>): Promise<b
   return race(clock, ms, done, () => true, false)
 }
 
-/** The result of `work`, or `fallback` if that takes longer than `ms`. The work then goes on. */
+/**
+ * The result of `work`, or `fallback` if `work` takes longer than `ms`. The work is not cancelled.
+ */
 export function resultWithin<T>(
   clock: Clock,
   ms: number,

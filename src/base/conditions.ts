@@ -1,16 +1,23 @@
 /**
- * Problems that last. Each is raised and cleared here, which feeds the log, the findings and `fencing_findings`.
- * `test/server/log-events.slow.test.ts` accounts for the warnings that are logged in another way.
+ * A condition is a problem that lasts. Conditions are raised and cleared here, and appear in the
+ * log, the findings and the metric `fencing_findings`. `test/server/log-events.slow.test.ts` lists
+ * the warnings that are logged without a condition.
  */
 import { monotonicClock, within } from './clock.ts'
 import { NIGHTLY_MS } from './duration.ts'
 import type { Log } from './log.ts'
 
-/** A raised condition, as replicas report it to each other. All values are JSON, and times are ms since 1970. */
+/**
+ * A raised condition, as replicas report it to each other. All values are JSON, and times are ms
+ * since 1970.
+ */
 export interface Condition extends Definition {
-  /** The event of its log line. */
+  /** The `event` field of the condition's log line. */
   readonly event: string
-  /** Absent up to 0.4.0. For a few codes, the table of remedies has complete commands. */
+  /**
+   * Missing in reports from versions up to 0.4.0. For a few codes, the table of remedies provides
+   * complete commands.
+   */
   readonly code?: string
   readonly cause: string
   readonly command?: string | undefined
@@ -26,15 +33,15 @@ interface Definition {
 }
 
 interface Rule extends Definition {
-  /** It is not checked again, so it ends `NIGHTLY_MS` after it was last raised. */
+  /** The condition is not checked again, so it ends `NIGHTLY_MS` after it was last raised. */
   readonly expires?: true
 }
 
 const CHECKED_AT_START = 'Correct it, and restart the proxy. Otherwise this ends after 26 hours.'
 
 /**
- * A condition needs action if requests fail, if marks are at risk, or if the proxy could not start again. What the user
- * may have chosen on purpose is a note.
+ * The severity is `action` if requests fail, if marks are at risk, or if the proxy could not start
+ * again. It is `note` if the user may have chosen the situation on purpose.
  */
 const CONDITIONS = {
   storeFileChanged: {
@@ -203,19 +210,19 @@ interface Line {
 }
 
 interface Details {
-  /** Tells apart the conditions with one code, such as those of two files. */
+  /** Distinguishes conditions with the same code, such as those of two files. */
   readonly subject?: string | undefined
-  /** What `status` says, if the message is incomplete without the fields of the line. */
+  /** The text for `status`. Set it if the message is incomplete without the line's fields. */
   readonly cause?: string
-  /** The command of the remedy, if the cause decides it. */
+  /** The command that fixes the problem, if that command depends on the cause. */
   readonly command?: string | undefined
-  /** By default, the time when it was raised. */
+  /** When the problem began. By default, when the condition was first raised. */
   readonly since?: number
-  /** Writes the line. By default, it is a plain warning. */
+  /** Logs the line. By default, the line is logged as a plain warning. */
   readonly write?: (line: Line, message: string) => void
 }
 
-/** For `write`, if the log has the line already. */
+/** Pass this as `write` if the line has already been logged. */
 export const ALREADY_LOGGED = (): void => undefined
 
 /** Raises and clears conditions. It must not reject. */
@@ -230,7 +237,7 @@ interface Raised {
 export class Conditions {
   readonly log: Log
   readonly #raised = new Map<string, Raised>()
-  /** Each with its run, while that lasts. A check that hangs is not started again. */
+  /** Maps each check to its run in progress, if any. A check that hangs is not started again. */
   readonly #checks = new Map<Check, Promise<void> | undefined>()
 
   constructor(log: Log) {
@@ -249,7 +256,7 @@ export class Conditions {
     this.#raised.set(key, { code, condition, endsAt: expires ? now + NIGHTLY_MS : Infinity })
   }
 
-  /** Without a subject, it clears all conditions with this code. */
+  /** Clears one condition or, without a `subject`, all conditions with this code. */
   clear(code: ConditionCode, subject?: string): void {
     if (subject !== undefined) this.#raised.delete(`${code} ${subject}`)
     else

@@ -1,11 +1,11 @@
 export interface Indexed {
-  /** The item's place in its `DenseSet`, which alone changes it. */
+  /** The item's position in its `DenseSet`. Only the set may change it. */
   index: number
 }
 
 /**
- * An unordered set of short-lived items. Under constant insertion and deletion, a `Set` leaves old hash tables in
- * V8's old generation. They retain their items until a full garbage collection.
+ * An unordered set of short-lived items. Under constant insertion and deletion, a `Set` leaves old
+ * hash tables in V8's old generation. They retain their items until a full garbage collection.
  */
 export class DenseSet<Item extends Indexed> {
   readonly #items: Item[] = []

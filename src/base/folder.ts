@@ -1,6 +1,6 @@
 /**
- * Creates a directory and its missing parents. Node's recursive `mkdir` never returns below a directory that allows no
- * new entries, such as /proc.
+ * Creates a directory and its missing parents. Node's recursive `mkdir` never returns below a
+ * directory that allows no new entries, such as /proc.
  */
 import { mkdirSync, statSync } from 'node:fs'
 import { mkdir, stat } from 'node:fs/promises'
@@ -24,7 +24,7 @@ export async function makeFolder(folder: string): Promise<void> {
   }
 }
 
-/** Returns the topmost directory that it has created. */
+/** Like `makeFolder`, but synchronous. Returns the topmost directory that it created, if any. */
 export function makeFolderSync(folder: string): string | undefined {
   const isThere = () => statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true
   if (isThere()) return undefined

@@ -1,8 +1,14 @@
-/** The values of the setting `legacy`. Each restores one unsafe behaviour of the first build of 0.1.0. */
+/**
+ * The values of the setting `legacy`. Each restores one unsafe behaviour of the first build of
+ * 0.1.0.
+ */
 export const LEGACY = ['bare-tokens', 'marks-in-errors', 'any-lease-name', 'remote-scopes'] as const
 export type Legacy = (typeof LEGACY)[number]
 
-/** The `hint` in a refusal that a value would change. It names the safe way, and never the value. */
+/**
+ * For each `legacy` value, the `hint` of the refusals that the value would change. A hint describes
+ * the safe alternative, and does not mention the value.
+ */
 export const LEGACY_HINTS: Readonly<Record<Legacy, string>> = {
   'bare-tokens':
     'Send the token of the lease response, not its number, or let fencing-proxy run send it.',

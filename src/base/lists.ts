@@ -18,7 +18,10 @@ export function groupsByKey<T, Key>(
   return groups
 }
 
-/** The first item of each key, then the second of each, and so on. Each round keeps the order of `items`. */
+/**
+ * Interleaves the items by key: the first item of each key, then the second of each, and so on.
+ * Each round keeps the order of `items`.
+ */
 export function roundRobin<T>(items: Iterable<T>, keyOf: (item: T) => unknown): T[] {
   const rounds: T[][] = []
   const counts = new Map<unknown, number>()

@@ -1,12 +1,12 @@
 import pino, { type DestinationStream, type Logger } from 'pino'
 
 /**
- * The log: JSON lines on stdout, each with an `event`. Callers list every property that they log. They
- * never pass whole requests, headers or bodies, so there is nothing to redact.
+ * The log: JSON lines on stdout, each with an `event`. Callers list every property that they log.
+ * They never pass whole requests, headers or bodies, so there is nothing to redact.
  */
 export type Log = Logger
 
-/** Rewrites the message of a line, and that of its error. */
+/** Rewrites the message of a log line, and the message of the error in that line. */
 export type Rewrite = (message: string) => string
 
 export function createLog(
@@ -27,8 +27,8 @@ export function createLog(
 }
 
 /**
- * Like pino's `isoTime`, but cached for each millisecond. Formatting the time is a quarter of the cost
- * of a line, and a burst of takeovers logs many lines per millisecond.
+ * Like pino's `isoTime`, but cached for each millisecond. Formatting the time is a quarter of the
+ * cost of a line, and a burst of takeovers logs many lines per millisecond.
  */
 function times(): () => string {
   let last = NaN
@@ -53,18 +53,19 @@ const MAX_UNREAD = 16 * 1024 * 1024
 
 /**
  * A log on stdout that does not block the event loop. It buffers about 16 KiB for at most 100 ms,
- * because a system call for each line would cost more than refusing a request. Await `flush` before the
- * process exits. It takes at most a second, even if stdout is blocked.
+ * because a system call for each line would cost more than refusing a request. Await `flush` before
+ * the process exits. It takes at most a second, even if stdout is blocked.
  *
- * If the log cannot be written (its reader is gone or hangs, or the disk is full), lines are dropped
- * and the proxy keeps running.
+ * If the log cannot be written (its reader is gone or hangs, or the disk is full), lines are
+ * dropped and the proxy keeps running.
  */
 export function stdoutLog(
   level: string,
   rewrite?: Rewrite,
 ): { log: Log; flush: () => Promise<void> } {
-  // Reading `process.stdout` makes Node open it, and a pipe then no longer blocks. If nobody read a
-  // blocking pipe, a write would hold its thread forever and keep the process from exiting.
+  // Accessing `process.stdout` makes Node open it, which puts a pipe into non-blocking mode. If
+  // nobody read a blocking pipe, a write would hold its thread forever and keep the process from
+  // exiting.
   const dest = process.stdout.fd
   const destination = pino.destination({
     dest,
@@ -74,7 +75,7 @@ export function stdoutLog(
     maxLength: MAX_UNREAD,
   })
   destination.on('error', () => undefined)
-  // pino calls this at the exit. If nobody reads, it would try forever.
+  // pino calls `flushSync` at exit. If nobody reads stdout, that call would retry forever.
   destination.flushSync = () => undefined
   // The destination could buffer the lines itself, but it measures its whole buffer for each line.
   let buffer = ''

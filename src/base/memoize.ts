@@ -1,4 +1,4 @@
-/** Caches the results of a pure function. It starts afresh when it has `limit` of them. */
+/** Caches the results of a pure function. The cache is emptied when it would exceed `limit`. */
 export function memoize<T extends object>(
   limit: number,
   compute: (text: string) => T,

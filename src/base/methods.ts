@@ -1,6 +1,6 @@
 /**
- * Methods that the IANA registry lists as safe, but that the proxy fences unless a route lets them pass. Some APIs
- * write with them.
+ * Methods that the IANA registry lists as safe, but that the proxy fences unless a route lets them
+ * pass. Some APIs write with them.
  */
 const READ_ONLY: ReadonlySet<string> = new Set(['PROPFIND', 'QUERY', 'REPORT', 'SEARCH'])
 
@@ -9,16 +9,19 @@ export function isReadOnly(method: string): boolean {
   return READ_ONLY.has(method)
 }
 
-/** `search`, `_count`, `getUser`, `query_range`, `things:list` */
+/**
+ * Matches names that suggest a read: `search`, `_count`, `getUser`, `query_range`, `things:list`.
+ */
 const READING_NAME =
   /(?:^|[/:])_?([sS]earch|[qQ]uery|[fF]ind|[lL]ist|[gG]et|[lL]ookup|[cC]ount|[dD]escribe|msearch|mget)(?![a-z])/
 
-/** `get-or-create`, `findAndModify` */
+/** Matches names that also suggest a write: `get-or-create`, `findAndModify`. */
 const ALSO_WRITES = /[-_](?:and|or)[-_]|(?:And|Or)[A-Z]|[cC]reate|[uU]pdate|[dD]elete/
 
 /**
- * The word by which a request says that it reads: its method, or the verb at the end of the path of a POST. Only the
- * API's user can know whether that is true. There are few such words, so all can be remembered.
+ * Returns the word that suggests that a request only reads: its method or, for a POST, the verb in
+ * the last path segment. Only the API's user can know whether it really does. There are few such
+ * words, so a caller can keep all that it sees.
  */
 export function readingWord(method: string, target: string): string | undefined {
   if (method !== 'POST') return isReadOnly(method) ? method : undefined

@@ -1,38 +1,48 @@
-/** What a transport knows of an exchange that is over. It draws no conclusion. */
+/** What a transport has observed in a finished exchange, without any interpretation. */
 export interface Facts {
   /**
-   * How much of the request has left this process. Bytes in the kernel's buffers count as sent, because nothing
-   * shows whether they were read. `messages`: the handshake of a WebSocket, and at least one message.
+   * How much of the request has left this process. Bytes in the kernel's buffers count as sent,
+   * because nothing shows whether they were read. `messages`: the handshake of a WebSocket, and at
+   * least one message.
    */
   readonly sent: 'nothing' | 'part' | 'all' | 'messages'
-  /** When its last bytes were sent, by `performance.now()`. */
+  /** When the request's last bytes were sent, by `performance.now()`. */
   readonly lastSentAt?: number | undefined
   /**
-   * The whole milliseconds from then until the end, without the time spent waiting for the client to read. Undefined
-   * for a WebSocket, which is open for as long as its client likes, and if it was waiting for the client's body.
+   * Whole milliseconds from `lastSentAt` to the end of the exchange, without the time spent waiting
+   * for the client to read. Undefined for a WebSocket, which stays open for as long as its client
+   * likes. Also undefined if the exchange was waiting for the client's body.
    */
   readonly upstreamMs?: number | undefined
-  /** The status of the response, if that is complete. A WebSocket's is complete when the upstream closes it. */
+  /**
+   * The status of the response, if the response is complete. A WebSocket's response is complete
+   * when the upstream closes the WebSocket.
+   */
   readonly status?: number | undefined
   /** Whether that response has `WWW-Authenticate`. Needed only if `sent` is `part`. */
   readonly hasChallenge?: boolean | undefined
-  /** The values of `grpc-status` in its headers and trailers. */
+  /** The values of `grpc-status` in the response's headers and trailers. */
   readonly grpcStatuses?: readonly number[] | undefined
   readonly endedBy: EndedBy
   readonly cause?: Error | undefined
-  /** For the client, if `endedBy` alone would not name the cause. */
+  /** An explanation for the client, if `endedBy` alone does not identify the cause. */
   readonly detail?: string | undefined
 }
 
 export type EndedBy =
-  /** The upstream responded, closed or refused the connection, or sent something that is not HTTP. */
+  /**
+   * The upstream responded, closed or refused the connection, or sent something that is not HTTP.
+   */
   | 'upstream'
   /**
-   * The upstream was silent for `responseTimeout`. While a newer owner waits, the whole rest of the response has to
-   * arrive within that time.
+   * The upstream was silent for `responseTimeout`. While a newer owner waits, the whole rest of the
+   * response has to arrive within that time.
    */
   | 'timeout'
-  /** Every connection was in use for `responseTimeout`, or too many are pinned. */
+  /**
+   * Every connection was in use for `responseTimeout`, too many connections are pinned, or the body
+   * could not be buffered.
+   */
   | 'busy'
   | Interruption
 
@@ -49,8 +59,8 @@ export type Interruption =
   | 'unavailable'
 
 /**
- * An exchange as clients, logs and metrics see it. `responded`: a whole response came. `unsent`: nothing was sent.
- * `unknown`: the request was sent at least in part, and no whole response came.
+ * An exchange as clients, logs and metrics see it. `responded`: a whole response came. `unsent`:
+ * nothing was sent. `unknown`: the request was sent at least in part, and no whole response came.
  */
 export type Outcome =
   | { readonly kind: 'responded'; readonly status: number }

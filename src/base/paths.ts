@@ -1,10 +1,12 @@
 /**
- * Locates the files that ship with the code. Only this module may use `import.meta.url`: it is one folder below the
- * root both in the sources (`src/base`) and in the bundle (`dist/chunks`).
+ * Locates the files that ship with the code. Only this module may use `import.meta.url`: it is one
+ * folder below the root both in the sources (`src/base`) and in the bundle (`dist/chunks`).
  */
 import { existsSync } from 'node:fs'
 
-/** The entry points of the worker threads. Both builds put them at these paths, which never change. */
+/**
+ * The entry points of the worker threads. Both builds put them at these paths, which never change.
+ */
 export const SQLITE_WORKER = new URL('../store/sqlite/worker.js', import.meta.url)
 export const HISTORY_WORKER = new URL('../telemetry/history/worker.js', import.meta.url)
 

@@ -5,8 +5,8 @@ import { decodeText, tooLarge } from './text-file.ts'
 export const MAX_FILE_BYTES = 4_000_000
 
 /**
- * Reads a text file, but rejects pipes and character devices. Reading those could block a thread of Node's
- * small pool forever, and keep the process from exiting.
+ * Reads a text file, but rejects pipes and character devices. Reading those could block a thread of
+ * Node's small pool forever, and keep the process from exiting.
  */
 export async function readRegularFile(path: string): Promise<string> {
   const found = await stat(path)

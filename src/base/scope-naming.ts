@@ -6,10 +6,10 @@
 /** A digest of how each route names its scopes, by route label. */
 export type Digests = Readonly<Record<string, string>>
 
-/** Sessions store this, so other versions read it. */
+/** How a configuration names its scopes. Sessions store this, so other versions read it too. */
 export interface Naming {
   /**
-   * Other sessions take a change here as proof that the route's earlier writes have ended. So a
+   * Other sessions treat a changed digest as proof that the route's earlier writes have ended. So a
    * session keeps its old digest when a reload only appends patterns.
    */
   readonly names: Digests
@@ -22,22 +22,28 @@ export interface Declared {
   readonly digest: string
   /** The digest that the route would have if every `declare` were empty. */
   readonly base: string
-  /** The `declare` of each route with this label. Routes with different methods can share one. */
+  /**
+   * The `declare` list of each route with this label. Routes with different methods can share a
+   * label.
+   */
   readonly lists: readonly PatternList[]
 }
 
 export interface PatternList {
   readonly patterns: readonly string[]
-  /** From this index on, no pattern can respell a scope that the routes accept without it. */
+  /**
+   * The patterns from this index on can be appended safely: none changes the spelling of a scope
+   * that the routes accept without that pattern.
+   */
   readonly safeFrom: number
 }
 
-/** The digest of the configuration in use. Undefined if that lacks the route. */
+/** The route's digest in the configuration in use. Undefined if there is no such route. */
 export function digestOf({ names, declared }: Naming, route: string): string | undefined {
   return declared?.[route]?.digest ?? names[route]
 }
 
-/** Whether the route is the same in both, apart from further patterns at the end in `longer`. */
+/** Whether the route is the same in both namings, except for patterns appended in `longer`. */
 export function extendsRoute(longer: Naming, shorter: Naming, route: string): boolean {
   const [long, short] = [longer.declared?.[route], shorter.declared?.[route]]
   if (short === undefined) return longer.names[route] === shorter.names[route]
@@ -47,7 +53,7 @@ export function extendsRoute(longer: Naming, shorter: Naming, route: string): bo
   )
 }
 
-/** Whether `now` differs from `before` only by further routes and patterns that rename nothing. */
+/** Whether `now` only adds routes and patterns to `before`, and renames no scope. */
 export function onlyAdds(now: Naming, before: Naming): boolean {
   return Object.keys(before.names).every((route) => {
     if (digestOf(now, route) === digestOf(before, route)) return true
@@ -58,8 +64,9 @@ export function onlyAdds(now: Naming, before: Naming): boolean {
 }
 
 /**
- * The routes of `before` whose writes may overlap with those under `now`. A further pattern counts
- * as a rename if another route is changed or removed with it, because it may replace that route.
+ * The routes of `before` whose writes may safely run concurrently with writes under `now`. An
+ * appended pattern counts as a rename if another route is changed or removed at the same time,
+ * because the pattern may replace that route.
  */
 export function keptRoutes(now: Naming, before: Naming): ReadonlySet<string> {
   const routes = Object.keys(before.names)
@@ -67,7 +74,9 @@ export function keptRoutes(now: Naming, before: Naming): ReadonlySet<string> {
   return new Set(routes.filter((route) => digestOf(now, route) === digestOf(before, route)))
 }
 
-/** Whether a session that announces `now` after `before` has ended its writes on the route. */
+/**
+ * Whether a session that announces `now` after `before` has ended its earlier writes on the route.
+ */
 export function hasDrained(now: Naming, before: Naming, route: string): boolean {
   return now.names[route] !== before.names[route] || !extendsRoute(now, before, route)
 }

@@ -14,8 +14,9 @@ export const MASK = '***'
 const NOT_SHOWN = 'the value must be a path, and is not shown because it may be a secret'
 
 /**
- * Whether the file or its folder exists. Nothing else tells a path from a password. The folders `.`
- * and `/` do not count, because a password is in one of them if it has no slash or begins with one.
+ * Whether the file or its folder exists, which is the only way to tell a path from a password. The
+ * folders `.` and `/` do not count: a password without a slash would seem to be a file in `.`, and
+ * one that begins with a slash a file in `/`.
  */
 function isKnownPath(path: string): boolean {
   const folder = dirname(path)
@@ -35,7 +36,10 @@ export function printablePath(path: string): string {
   return isKnownPath(path) ? path : MASK
 }
 
-/** Such as `/etc/tls.key does not exist`. The caller puts the setting's name before it. */
+/**
+ * Describes a problem with a path, such as `/etc/tls.key does not exist`. Omits a path that may be
+ * a secret. The caller prepends the setting's name.
+ */
 export function describePath(path: string, problem: string, kind = 'file'): string {
   return isKnownPath(path) ? `${path} ${problem}` : `the ${kind} ${problem} (${NOT_SHOWN})`
 }
@@ -52,8 +56,8 @@ export function readFailureAt(path: string, error: unknown): string {
 }
 
 /**
- * Detects a URL or a connection string with a login. This is only for settings that take no secret,
- * whose errors do quote the value. It misses other secrets.
+ * Detects a URL or a connection string that contains a login. It misses other secrets. Use it only
+ * for settings that take no secret, and whose errors therefore quote the value.
  */
 export function containsLogin(text: string): boolean {
   const beforeHost = text.slice(0, text.lastIndexOf('@') + 1)

@@ -4,7 +4,10 @@ import type { Token } from './token.ts'
 export interface Client {
   /** Its IP address, `unix:`, or `unknown`. */
   readonly remote: string
-  /** The identity in the certificate of the connection. If a proxy opened the connection, it is the proxy's. */
+  /**
+   * The identity in the connection's client certificate. If another proxy opened the connection,
+   * this is that proxy's identity.
+   */
   readonly client: string | undefined
   /** The request's trace id. It comes from the client, and is not verified. */
   readonly traceId: string | undefined
@@ -16,19 +19,22 @@ export interface WriteInfo {
   readonly route: string
   readonly scope?: string | undefined
   readonly token?: Token
-  /** A name in `Fencing-Token-Scope` that its route does not allow. It is the client's text, of any length. */
+  /**
+   * A name in `Fencing-Token-Scope` that the route does not allow. It comes from the client, and
+   * can have any length.
+   */
   readonly refusedName?: string | undefined
   /** This write has spent its token on a `repeat: once` route. */
   readonly once?: boolean
   /** The newer token that has taken the scope over. */
   readonly overtakenBy?: Token | undefined
-  /** The issue floor has made it stale, so `overtakenBy` is nobody's token. */
+  /** The issue floor made the write stale, so `overtakenBy` is not the token of any owner. */
   readonly isBelowFloor?: boolean
-  /** It is observed, and was still open when a newer owner's write began. */
+  /** The write is only observed, and was still open when a newer owner's write began. */
   readonly isOverlapped?: boolean
-  /** Describes its sender on demand. */
+  /** Describes the write's sender on demand. */
   readonly sender?: (() => Sender) | undefined
-  /** If the request has several scopes: its write in each. */
+  /** For a request with several scopes: one write for each scope. */
   readonly parts?: readonly WritePart[] | undefined
 }
 
@@ -37,10 +43,10 @@ export interface WritePart extends WriteInfo {
   readonly token: Token
 }
 
-/** Who sent a write, and what it was. */
+/** Who sent a write, and with which request. */
 export interface Sender extends Client {
   readonly requestId: string
   readonly method: string
-  /** Without its query. */
+  /** The path, without the query. */
   readonly path: string
 }

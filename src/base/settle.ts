@@ -15,8 +15,9 @@ export interface SettleRule {
 export function settleMsAfter(facts: Facts, rule: SettleRule, now: number): number {
   const { sent, status, lastSentAt = now } = facts
   if (sent === 'nothing') return 0
-  // A response ends only a request that was complete before it. Nothing answers a WebSocket message. But a 401 with
-  // a challenge says that the request has not been applied (RFC 9110, 15.5.2).
+  // A response ends a write only if the request was completely sent before it. WebSocket messages
+  // get no response. The exception is a 401 with a challenge, which says that the request has not
+  // been applied (RFC 9110, 15.5.2).
   const isAnswered = sent === 'all' || (status === 401 && facts.hasChallenge === true)
   const isLike504 = facts.grpcStatuses?.some(isGrpcTimeout) === true && rule.statuses.includes(504)
   if (isAnswered && status !== undefined && !isLike504) {
@@ -27,7 +28,10 @@ export function settleMsAfter(facts: Facts, rule: SettleRule, now: number): numb
   return Math.max(rule.afterEndMs, lastSentAt + rule.afterSendMs - now)
 }
 
-/** DEADLINE_EXCEEDED and UNAVAILABLE. A bridge reports them, even with a 200, while the handler may still be working. */
+/**
+ * Whether the code is DEADLINE_EXCEEDED or UNAVAILABLE. A gRPC bridge reports these, even with a
+ * 200, while the handler may still be working.
+ */
 function isGrpcTimeout(code: number): boolean {
   return code === 4 || code === 14
 }
@@ -38,19 +42,20 @@ export function longestSettleMs({ afterEndMs, afterSendMs }: SettleRule): number
 }
 
 /**
- * Whether a write took longer than newer owners are sure to wait for it, if its outcome had been unknown. A crash makes
- * them wait longer only if another route has a longer time. A broken connection does not.
+ * Whether a write took longer than newer owners are guaranteed to wait after an unknown outcome.
+ * After a crash, they wait longer only if another route has a longer settle time. After a broken
+ * connection, they do not.
  */
 export function outlastsSettle(upstreamMs: number, rule: SettleRule): boolean {
   return upstreamMs > longestSettleMs(rule)
 }
 
-/** Whether the upstream may still be working after this status, and nobody has said for how long. */
+/** Whether the upstream may still be working after this status, and `settle` is not configured. */
 export function needsSettle(status: number, { isConfigured, statuses }: SettleRule): boolean {
   return !isConfigured && statuses.includes(status)
 }
 
-/** The rule that waits whenever one of the two does, and for as long. */
+/** Returns a rule that waits whenever either rule does, and for the longer of their times. */
 export function combineSettleRules(one: SettleRule, other: SettleRule): SettleRule {
   return {
     isConfigured: one.isConfigured && other.isConfigured,

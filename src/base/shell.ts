@@ -4,10 +4,12 @@ import { HIDDEN } from './text.ts'
 export function quoted(word: string): string {
   if (/^[\w/.][\w/.:@%+,=-]*$/.test(word)) return word
   const text = word.toWellFormed()
-  // Within single quotes, only fish treats \' and \\ as escapes. So both characters go in double quotes.
+  // Within single quotes, only fish treats \' and \\ as escapes. So both characters go in double
+  // quotes.
   if (text.search(HIDDEN) === -1) return `'${text.replace(/['\\]+/g, doubleQuoted)}'`
-  // Some terminals act on control characters before a shell sees the quotes. A shell without $'…', such as dash,
-  // reads the rest as a single-quoted string. So it must contain no other quote.
+  // Escape hidden characters, because some terminals act on control characters before a shell sees
+  // the quotes. A shell without $'…', such as dash, reads the result as a single-quoted string, so
+  // single quotes are escaped too.
   const escaped = text
     .replaceAll('\\', '\\x5c')
     .replaceAll("'", '\\x27')
@@ -15,7 +17,7 @@ export function quoted(word: string): string {
   return `$'${escaped}'`
 }
 
-/** For the middle of a text in single quotes. */
+/** Closes a single-quoted string, adds `text` in double quotes, and reopens the string. */
 function doubleQuoted(text: string): string {
   return `'"${text.replaceAll('\\', '\\\\')}"'`
 }

@@ -9,14 +9,14 @@ export async function sqliteDriver(): Promise<typeof Driver> {
 }
 
 /**
- * Loads the SQLite driver into this thread, including its native addon. The driver alone would load the addon with
- * the first database, and an upgrade may have replaced the file by then.
+ * Loads the SQLite driver and its native addon into this thread. Otherwise the addon would be
+ * loaded when the first database is opened, and an upgrade may have replaced its file by then.
  */
 export async function preloadSqliteDriver(): Promise<void> {
   try {
     const Database = await sqliteDriver()
     retain(new Database(':memory:')).close()
   } catch {
-    // Opening a database fails in the same way, and explains the error.
+    // Opening a real database will fail in the same way, and report the error.
   }
 }

@@ -1,10 +1,12 @@
 /**
- * Keeps the garbage collector from freeing the native objects of better-sqlite3 at a moment when that aborts the process.
+ * Keeps the garbage collector from freeing the native objects of better-sqlite3 at a moment when
+ * that aborts the process.
  *
- * In an addon that is compiled with the headers of Node 24.19 or 26.4, or later ones, each destructor looks for the
- * current JavaScript context. Node before 24.22 and 26.4 aborts if there is none, and V8 often collects without one
- * (https://github.com/nodejs/node/issues/65446). A collection that JavaScript calls for has a context. So each thread
- * holds on to all such objects, and from time to time lets go of them for one such call.
+ * If an addon is compiled with the headers of Node 24.19 or 26.4, or later ones, each destructor
+ * looks up the current JavaScript context. Node before 24.22 and 26.4 aborts if there is none, and
+ * V8 often collects garbage without one (https://github.com/nodejs/node/issues/65446). A collection
+ * that JavaScript code requests does have a context. So each thread keeps references to all native
+ * objects. From time to time it drops them, and requests a collection.
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -13,7 +15,10 @@ import type { Database } from 'better-sqlite3'
 const [major, minor = 0] = process.versions.node.split('.').map(Number)
 const MAY_ABORT = (major === 24 && minor < 22) || (major === 26 && minor < 4)
 
-/** A collection blocks the thread for some milliseconds. An unused statement takes a few kB until then. */
+/**
+ * How many new objects trigger a collection. A collection blocks the thread for some milliseconds,
+ * and an unused statement occupies a few kB until then.
+ */
 const COLLECT_AFTER = 500
 
 /** The methods that return a new native object. `pragma` and `transaction` call `prepare`. */
@@ -23,11 +28,14 @@ type Native = { [Name in (typeof FACTORIES)[number]]?: (...args: unknown[]) => N
 
 let held: Native[] = []
 let collectAt = COLLECT_AFTER
-/** Finds the objects that were still in use during a collection. */
+/** Weak references to the objects in `held`, to find those that survive a collection. */
 let known: WeakRef<Native>[] = []
 let collectGarbage: (() => void) | undefined
 
-/** Every new `Database` must pass through this at once. It covers its statements, iterators and backups. */
+/**
+ * Protects a `Database` and its statements, iterators and backups. Call this immediately for every
+ * new `Database`.
+ */
 export function retain(db: Database): Database {
   if (!MAY_ABORT) return db
   // The driver keeps the native object under its only symbol.
@@ -55,7 +63,7 @@ function freeUnused(): void {
   collectAt = held.length + COLLECT_AFTER
 }
 
-/** Only a context that is created after the flag is set has the function. */
+/** Returns V8's `gc` function, which exists only in contexts created after the flag is set. */
 function exposeCollector(): () => void {
   setFlagsFromString('--expose-gc')
   return runInNewContext('gc') as () => void

@@ -4,9 +4,9 @@
  * A token is written `N` or `G.N`. G and N are decimal integers from 0 to 9223372036854775807, and
  * `N` means `0.N`. Tokens are ordered by their generation G, and then by N.
  *
- * In memory a token is one bigint, G · 2^63 + N. So the order of bigints is the order of tokens, over
- * the whole range. Floats could not tell 9007199254740992 from its successor, and text would put 10
- * before 9.
+ * In memory a token is one bigint, G · 2^63 + N. So the order of bigints is the order of tokens,
+ * over the whole range. Floats could not tell 9007199254740992 from its successor, and text would
+ * put 10 before 9.
  */
 
 declare const isToken: unique symbol
@@ -41,7 +41,10 @@ export function joinToken(generation: bigint, number: bigint): Token {
   return ((generation << 63n) | number) as Token
 }
 
-/** The smallest token above `token`, or undefined if there is none. After the last N comes the next generation. */
+/**
+ * The smallest token above `token`, or undefined if there is none. After the last N comes the next
+ * generation.
+ */
 export function nextToken(token: Token): Token | undefined {
   return token === LAST ? undefined : ((token + 1n) as Token)
 }
@@ -60,7 +63,10 @@ const LAST = joinToken(MAX_PART, MAX_PART)
 /** The token of a scope's first lease. */
 export const FIRST_ISSUED = joinToken(0n, 1n)
 
-/** Whether the token is `1.0`, `2.0` and so on. `store resume` sets such a mark, but so can a worker. */
+/**
+ * Whether the token is `1.0`, `2.0` and so on. `store resume` sets such a mark, but a worker can
+ * also send such a token.
+ */
 export function beginsGeneration(token: Token | undefined): boolean {
   return token !== undefined && token > 0n && splitToken(token).number === 0n
 }

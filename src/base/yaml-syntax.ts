@@ -1,8 +1,9 @@
 import { Lexer, type CST, type ErrorCode, type Parser } from 'yaml'
 
 /**
- * Like `parser.parse`, but it can end early, so that no input takes unbounded time or memory. It ends at the first
- * syntax error. After each token it calls `checkLimits` with the number of tokens so far, which may throw.
+ * Like `parser.parse`, but it can end early, so that no input takes unbounded time or memory. It
+ * ends at the first syntax error. After each token it calls `checkLimits` with the number of tokens
+ * so far, which may throw.
  */
 export function* parseSyntax(
   parser: Parser,

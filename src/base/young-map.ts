@@ -3,7 +3,8 @@
  *
  * When a `Map` is rehashed, V8 links the old table to the new one. A table that has reached the old
  * generation keeps all later tables and their entries alive until the next full collection. Deleted
- * entries then cost memory and copying time. This class switches to a new `Map` before that happens.
+ * entries then cost memory and copying time. This class switches to a new `Map` before that
+ * happens.
  */
 export class YoungMap<Key, Value> {
   #entries = new Map<Key, Value>()
@@ -39,5 +40,8 @@ export class YoungMap<Key, Value> {
   }
 }
 
-/** Fewer deletions than there are between two collections of the young generation. */
+/**
+ * The minimum number of deletions before the `Map` is replaced. It is lower than the number of
+ * deletions between two collections of the young generation.
+ */
 const RENEW_AFTER = 500
