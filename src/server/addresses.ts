@@ -14,7 +14,7 @@ export function listenAddressesOf(config: Config, inherited: readonly InheritedS
   return { data: data.length > 0 ? data : [config.listen], admin }
 }
 
-/** Rejects with a `StartError` that names the setting `key`. */
+/** Makes `server` listen. Rejects with a `StartError` that mentions the setting `key`. */
 export async function listenAt(
   key: string,
   server: Server,

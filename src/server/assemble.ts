@@ -110,7 +110,8 @@ export async function assemble(config: Config, build: Builders, host: Host) {
     isDeferred = false,
   } = await openStore(config, build, { metrics, log, refusals, conditions }, host)
   const createdAt = created ? new Date().toISOString() : undefined
-  // After the store, which makes the directories that it creates durable. Before the ports, which buffer uploads there.
+  // Create the directory after opening the store, because the store makes the directories that it
+  // creates durable. Create it before opening the ports, because uploads are buffered there.
   const dataFolder = new DataFolder(config.data, build.clock, conditions)
   if (!isDeferred) await dataFolder.respondsInTime()
   const tracing = await createTracing(config, conditions, refusals)
@@ -125,7 +126,8 @@ export async function assemble(config: Config, build: Builders, host: Host) {
   const recorder = new Recorder<Request>(
     () => settings.current.recording,
     (request) => {
-      // On Node 20, a spread with a further property gets a new shape each time, which slows a refusal by a tenth.
+      // List the properties instead of spreading them. On Node 20, a spread with an extra property
+      // creates a new object shape each time, which slows a refusal by a tenth.
       const { method, path, remote, client } = describeSender(clients, request)
       const proxy = clients.unlistedProxyOf(request.req)
       return { method, path, remote, client, proxy }
@@ -354,7 +356,8 @@ async function openStore(
       conditions.raise(code, { event: 'store_warning' }, subject, { subject })
     },
   }
-  // The replacement of a deleted Pod starts while that Pod still stops. An exit would add the kubelet's back-off.
+  // In a Pod, wait for a locked store. The replacement of a deleted Pod starts while that Pod is
+  // still stopping, and exiting would add the kubelet's restart back-off.
   const isInPod = (process.env['KUBERNETES_SERVICE_HOST'] ?? '') !== ''
   const opened = await build.store(config.store, events, isInPod).catch((error: unknown) => {
     throw startErrorOf(error)
@@ -382,7 +385,10 @@ async function createTracing(
   return new Tracing(collector, conditions, refusals)
 }
 
-/** Falls back to the last count if the store fails or is slow: metrics matter most when the disk hangs. */
+/**
+ * Falls back to the last count if the store fails or is slow: metrics matter most when the disk
+ * hangs.
+ */
 function countScopes(store: () => Store, clock: Clock): () => Promise<number> {
   let scopes = 0
   return async () => {

@@ -8,7 +8,7 @@ import type { Builders } from './builders.ts'
 import { readClientKeys, watchClientKeys } from './client-keys.ts'
 import { StartError } from './errors.ts'
 
-/** The contents of the files. */
+/** The loaded contents of the PEM files and key files. */
 export interface Certificates {
   readonly port: ServerTls | undefined
   readonly upstream: UpstreamTls | undefined

@@ -1,6 +1,7 @@
 /**
- * Reads and watches the key files of `clients`. They are polled, because Kubernetes replaces a mounted Secret by
- * swapping a symbolic link in its path. Only digests leave this file.
+ * Reads and watches the key files of `clients`. The files are polled, because Kubernetes replaces a
+ * mounted Secret by swapping a symbolic link in its path. Other modules get only digests of the
+ * keys.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
@@ -19,7 +20,7 @@ const POLL_MS = 1_000
 interface KeyFile {
   /** Undefined if the content is unknown or invalid. */
   readonly digests?: readonly string[]
-  /** Follows the file's path in a message. It never quotes the content. */
+  /** The text that follows the file's path in a message. It never quotes the file's content. */
   readonly error?: string
 }
 
@@ -36,7 +37,10 @@ export async function readClientKeys({ clients = [] }: Config): Promise<ClientKe
   return keys
 }
 
-/** For `check`. These are not configuration errors, because the files may be on another machine. */
+/**
+ * Lists problems with the key files, for the `check` command. They are only warnings, because the
+ * files may be on another machine.
+ */
 export async function keyFileWarnings({ clients = [] }: Config): Promise<string[]> {
   const warnings: string[] = []
   for (const [i, { keyFile }] of clients.entries()) {
@@ -108,7 +112,8 @@ export function watchClientKeys(
   const poll = async (state: (typeof states)[number]) => {
     const { file, lastRead, applied } = state
     const found = (state.lastRead = await readKeyFile(file))
-    // A change counts when two reads agree, because a file may be empty or cut while it is written.
+    // Apply a change only when two reads in a row agree, because a file may be empty or truncated
+    // while it is being written.
     const isNew = isDeepStrictEqual(found, lastRead) && !isDeepStrictEqual(found, applied)
     if (!isNew || end.signal.aborted) return
     state.applied = found

@@ -3,12 +3,18 @@ import { within, type Clock } from '../base/clock.ts'
 import type { Conditions } from '../base/conditions.ts'
 import { FOLDER_WITHIN_MS, makeFolder } from '../base/folder.ts'
 
-/** Creates the data directory at the start. A slow or hanging disk delays only what needs the directory. */
+/**
+ * Creates the data directory at the start. A slow or hanging disk delays only what needs the
+ * directory.
+ */
 export class DataFolder {
   readonly #path: string
   readonly #clock: Clock
   readonly #conditions: Conditions
-  /** Also resolves if the directory cannot be created. The history and the admin socket each report that. */
+  /**
+   * Resolves when the attempt to create the directory has ended, even if it failed. The history and
+   * the admin socket each report such a failure.
+   */
   readonly #responded: Promise<void>
 
   constructor(path: string, clock: Clock, conditions: Conditions) {
@@ -23,7 +29,10 @@ export class DataFolder {
     return within(this.#clock, FOLDER_WITHIN_MS, this.#responded)
   }
 
-  /** Calls `open`, which must not reject. If the directory is late, this warns and resolves, and calls it later. */
+  /**
+   * Calls `open`, which must not reject, once the directory has responded. If the directory is
+   * late, raises a condition and resolves without waiting for `open`.
+   */
   async openSocket(open: () => Promise<void>): Promise<void> {
     if (await this.respondsInTime()) return open()
     this.#conditions.raise(

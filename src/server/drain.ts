@@ -1,12 +1,14 @@
 /**
  * What a stop waits for before it closes the components.
  *
- * The port closes first, so that clients turn to another replica or wait for the next start. But with SQLite, no
- * other process can renew leases. Then the port closes last, or a slow request would cost all holders their leases.
- * Such a stop also serves new requests while it waits, as far as `src/core/proxy/stop.ts` allows.
+ * Normally the data port closes first, so that clients turn to another replica or wait for the next
+ * start. With SQLite and leases, it closes last: no other process can renew the leases, so one slow
+ * request would make all holders lose theirs. Such a stop also serves new requests while it waits,
+ * as far as `src/core/proxy/stop.ts` allows.
  *
- * Requests have until `shutdownTimeout`. All other waits share one grace period. If an app has used its Pod's whole
- * grace period, the kubelet kills the sidecar two seconds after its SIGTERM, and the stop has to be recorded by then.
+ * Requests may take until `shutdownTimeout`. All other waits share one short grace period, because
+ * a sidecar may have little time. If the app has used up its Pod's termination grace period, the
+ * kubelet kills the sidecar two seconds after its SIGTERM. The stop has to be recorded by then.
  */
 import { within } from '../base/clock.ts'
 import { codeOf } from '../base/errors.ts'
@@ -20,8 +22,9 @@ import { LEAST_STEP_MS, StopTime } from './stop-time.ts'
 const FLUSH_MS = 5_000
 
 /**
- * The port stays open this long after the last response, because its client may reconnect at once. A connection that
- * the kernel has accepted is reset when the port closes, and its client cannot know that nothing was forwarded.
+ * The port stays open this long after the last response, because its client may reconnect at once.
+ * A connection that the kernel has accepted is reset when the port closes, and its client cannot
+ * know that nothing was forwarded.
  */
 const RECONNECT_MS = 50
 
@@ -33,7 +36,10 @@ export function closesPortLast({ isShared, leasing }: Components): boolean {
   return !isShared && leasing !== undefined
 }
 
-/** Waits for the requests in progress, for `shutdownTimeout` at most. Calls `onClosing` before it closes the port. */
+/**
+ * Waits for the requests in progress, for `shutdownTimeout` at most. Calls `onClosing` before it
+ * closes the port.
+ */
 export async function drain(components: Components, onClosing: () => void): Promise<void> {
   const { barrier, clock, settings } = components
   const time = new StopTime(clock, settings.current.config.shutdownTimeoutMs)
@@ -52,7 +58,8 @@ export async function drain(components: Components, onClosing: () => void): Prom
 
 async function finishWithPortClosed(components: Components, time: StopTime): Promise<void> {
   const { replica, leasing, proxy } = components
-  // First, or holders could not renew their leases until the last read here has ended.
+  // Hand the leadership over first. Otherwise holders could not renew their leases until the last
+  // read at this replica has ended.
   if (leasing?.leases.isLeading === true) await handOver(components, leasing.leases, time.graceEnd)
   replica.resign()
   await closePort(components, time)
@@ -67,7 +74,8 @@ async function finishWithPortClosed(components: Components, time: StopTime): Pro
 /** Renews and releases leases until the other requests have ended. */
 async function finishWithPortOpen(components: Components, time: StopTime): Promise<void> {
   const { listeners, leasing, proxy, clock } = components
-  // If the stop is quick, systemd keeps new connections for the next start, and nobody is refused.
+  // Stop accepting on sockets from systemd. If the stop is quick, new connections then wait for the
+  // next start, and nobody is refused.
   const paused = listeners.filter(isInherited)
   for (const listener of paused) listener.pause()
   await whenAll([acceptBacklog(components, time), drainConnections(components, time)])
@@ -86,8 +94,9 @@ async function closePort(components: Components, time: StopTime): Promise<void> 
 }
 
 /**
- * The backlog of an inherited socket stays for the next process. Any other gets half of a step, so
- * that a flood of new connections leaves time for the open ones.
+ * Accepts the connections in the listen backlog. This may take only half of `stepMs`, so that a
+ * flood of new connections leaves time for the open ones. The backlog of an inherited socket is
+ * left for the next process.
  */
 async function acceptBacklog({ listeners }: Components, time: StopTime): Promise<void> {
   const own = listeners.filter((listener) => !isInherited(listener))
@@ -102,7 +111,10 @@ async function drainConnections({ listeners }: Components, time: StopTime): Prom
   await time.wait(whenAll(listeners.map((listener) => listener.drain(time.stepMs))))
 }
 
-/** Lets the requests end, and resolves to whether all have. `whenEnded` resolves at that moment. */
+/**
+ * Waits for the requests in progress, and resolves to whether all of them ended in time.
+ * `whenEnded` must resolve when they have ended.
+ */
 async function finishRequests(
   components: Components,
   time: StopTime,
@@ -117,7 +129,8 @@ async function finishRequests(
   const stepEnd = clock.now() + time.stepMs
   for (;;) {
     stop.poll()
-    // A client that gets no lease asks again after the restart. One whose first write is refused may fail.
+    // Stop granting leases when writes would be refused. A client that gets no lease asks again
+    // after the restart, but a client whose first write is refused may fail.
     if (!stop.admitsWrites) leasing?.leases.stop()
     if (time.isHalfOver) proxy.refuseUploads()
     refuseUnsent(components, time.lastSendAt(stop.slowestWriteMs))
@@ -131,7 +144,9 @@ async function finishRequests(
   return time.wait(ended, POLL_MS)
 }
 
-/** Refuses the requests that are known not to be sent by `lastSendAt`. */
+/**
+ * Refuses the waiting requests as soon as it is known that they will not be sent by `lastSendAt`.
+ */
 function refuseUnsent({ barrier, replica, proxy, clock }: Components, lastSendAt: number): void {
   barrier.limitWaits(lastSendAt, (scope) => replica.status.settlingMsIn(scope))
   if (clock.now() >= lastSendAt) proxy.refuseUnsent()
@@ -142,8 +157,9 @@ async function whenAll(steps: readonly Promise<void>[]): Promise<void> {
 }
 
 /**
- * Lets another replica lead. The port stays open until one does: a connection that is reset as it closes would leave
- * a relayed request with an unknown outcome.
+ * Hands the leadership over, and waits until another replica leads or `deadline` passes. The port
+ * stays open meanwhile, because closing it can reset a connection, which would leave a relayed
+ * request with an unknown outcome.
  */
 async function handOver({ replica, clock }: Components, leases: Leases, deadline: number) {
   await within(clock, deadline - clock.now(), leases.handOver())
@@ -152,7 +168,10 @@ async function handOver({ replica, clock }: Components, leases: Leases, deadline
   await search.next({ leader: undefined, sentAt: clock.now(), wasQueued: false }, () => false)
 }
 
-/** Whether the upstream has no request, and refuses connections. This says nothing about writes that settle. */
+/**
+ * Whether the upstream refuses connections, and no request is using it. Writes may still be
+ * settling.
+ */
 async function hasUpstreamGone({ settings, proxy, clock }: Components): Promise<boolean> {
   const isUnused = () => !proxy.usesUpstream
   if (!isUnused()) return false

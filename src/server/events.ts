@@ -81,13 +81,13 @@ export function reportHistory(
   }
 }
 
-/** Replaces the warnings about the previous configuration. */
+/** Raises the warnings about this configuration, in place of those about the previous one. */
 export function logWarnings(conditions: Conditions, { config, routes }: Snapshot): void {
   conditions.clear('doubtfulSetting')
   conditions.clear('doubtfulRequest')
   for (const subject of startWarnings(config, routes))
     conditions.raise('doubtfulSetting', { event: 'config_warning' }, subject, { subject })
-  // The finding `not_enforcing` says the same.
+  // The warning about `--observe` is only logged, because the finding `not_enforcing` reports it.
   conditions.clear('doubtfulSetting', OBSERVE)
 }
 

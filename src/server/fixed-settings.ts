@@ -26,7 +26,7 @@ export function needingRestart(wanted: Config, running: Config): string[] {
     .map(([key]) => key)
 }
 
-/** `wanted`, with the running values of the settings that need a restart. */
+/** Returns `wanted`, but keeps the running values of the settings that need a restart. */
 export function withFixed(wanted: Config, running: Config): Config {
   const { leases } = running
   const asksClients = (tls: Config['tls']) => tls?.clientCa !== undefined

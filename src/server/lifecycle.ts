@@ -15,13 +15,16 @@ import { LEAST_COMMIT_MS } from './settings.ts'
 /** How long a stop waits for the trace collector. */
 const LAST_SPANS_MS = 1_000
 
-/** The kubelet may kill a sidecar this long after its SIGTERM. A stop that has been shorter ends before that. */
+/**
+ * The kubelet may kill a sidecar this long after its SIGTERM. If a stop is not yet past this time,
+ * it shortens its wait for the trace collector in order to exit before it.
+ */
 const KILLED_AFTER_MS = 2_000
 
-/** Time for the history, the log and the exit. */
+/** The time reserved for closing the history, flushing the log and exiting. */
 const EXIT_MS = 500
 
-/** As `host:port` or `unix:/path`. The data port may have several, separated by commas. */
+/** The bound addresses, as `host:port` or `unix:/path`. `data` may list several, with commas. */
 export interface Addresses {
   readonly data: string
   readonly admin: string
@@ -41,7 +44,7 @@ export async function start(components: Components): Promise<Addresses> {
   try {
     if (!isShared)
       sessionOpened = replica.start(fence, leasing?.leases).then(() => logSettling(components))
-    // With a shared or late store, the leases are read when this replica becomes the leader.
+    // With a shared or deferred store, the leases are read when this replica becomes the leader.
     if (!isShared && !isStoreDeferred) {
       await sessionOpened
       await leasing?.leases.restore()
@@ -49,8 +52,9 @@ export async function start(components: Components): Promise<Addresses> {
     await leasing?.endpoint.ready()
     await listenAt('admin', admin.server, components.adminAddress)
     components.firstSession?.start()
-    // Last, because from here on writes may be in flight. Only systemd provides several sockets, and
-    // those all listen, or one fails, before Node accepts a connection.
+    // Open the data port last, because from here on writes may be in flight. There are several
+    // sockets only with systemd. Before Node accepts a connection, either all of those listen or
+    // one has failed.
     await Promise.all(listeners.map(({ server, address }) => listenAt('listen', server, address)))
   } catch (error) {
     await closeAll(components)
@@ -80,8 +84,8 @@ async function closeAll(components: Components): Promise<void> {
   components.storeFiles?.stop()
   components.pruner.stop()
   const closing = [
-    // First, because it resets the clients whose responses it truncates. After an ordinary close, such a
-    // response would look complete in HTTP/1.0.
+    // Close the proxy first, because it resets the connections whose responses it truncates. After
+    // an ordinary close, such a response would look complete in HTTP/1.0.
     proxy.close(),
     ...listeners.map((listener) => listener.close()),
     admin.close(),
@@ -94,7 +98,7 @@ async function closeAll(components: Components): Promise<void> {
 }
 
 export interface StopEvents {
-  /** Load balancers should send nothing more. It can come twice. */
+  /** Load balancers should stop sending requests. May be called twice. */
   readonly unready: () => void
   /** `shutdownDelay` is over. */
   readonly began: () => void
@@ -114,7 +118,7 @@ export async function stop(components: Components, events: StopEvents): Promise<
   await drain(components, events.unready)
   const { settlesBegun } = barrier
   await closeAll(components)
-  // Writes that were aborted before they were sent return their tokens while the store is open.
+  // Keep the store open while aborted writes that were never sent give their spent tokens back.
   const isIdle = await within(clock, LEAST_COMMIT_MS, proxy.whenIdle())
   // The stop is still clean if it aborted only reads, or writes of which nothing was sent.
   const allEnded = barrier.idle || (isIdle && barrier.settlesBegun === settlesBegun)
@@ -141,7 +145,7 @@ async function sendLastSpans({ tracing, clock }: Components, leftMs = Infinity):
   if (tracing !== undefined) await within(clock, Math.min(leftMs, LAST_SPANS_MS), tracing.stop())
 }
 
-/** When this returns, nothing more is admitted or forwarded. */
+/** Stops after a fatal error. When this returns, nothing more is admitted or forwarded. */
 export function halt(components: Components): void {
   components.barrier.halt()
   void closeAll(components)

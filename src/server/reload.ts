@@ -20,7 +20,7 @@ export class Reloader {
   #lastReload: Promise<unknown> = Promise.resolve()
   #stopWatching: () => void
   #isStopped = false
-  /** Whether a configuration before the current one had scopes. If none had, no scope has an old name. */
+  /** Whether any earlier configuration had scopes. If none had, a reload cannot rename a scope. */
   #hadScopes = false
 
   constructor(components: Components, build: Builders) {
@@ -30,14 +30,16 @@ export class Reloader {
     this.#stopWatching = this.#watch()
   }
 
-  /** Reloads run one after the other. After a `StartError`, everything stays as it was. */
+  /**
+   * Applies `wanted` after any earlier reloads. If it rejects with a `StartError`, nothing changes.
+   */
   reload(wanted: Config): Promise<Applied> {
     const reloading = this.#lastReload.then(() => this.#reload(wanted))
     this.#lastReload = reloading.catch(() => undefined)
     return reloading
   }
 
-  /** Later reloads fail, and renewals do nothing. */
+  /** Makes later reloads fail, and stops watching the certificates and keys. */
   stop(): void {
     this.#isStopped = true
     this.#stopWatching()
@@ -84,7 +86,10 @@ export class Reloader {
     this.#configureLibraries(previous)
   }
 
-  /** Node's servers and agents, the logger and the metrics cannot read the snapshot, so they get copies. */
+  /**
+   * Passes the current settings to Node's servers and agents, the logger and the metrics, which
+   * cannot read the snapshot themselves.
+   */
   #configureLibraries(previous?: Snapshot): void {
     const { settings, listeners, leasing, peerClient, log, metrics } = this.#components
     const { config, routes, certificates } = settings.current

@@ -16,14 +16,15 @@ export interface Running {
   /** Resolves on a fatal error. */
   readonly died: Promise<Error>
   /**
-   * After `shutdownDelay`, waits for the requests in progress, for `shutdownTimeout` at most. `drain.ts`
-   * says from when on it refuses new ones. Then records in the store whether all had ended and what still settles, and
-   * closes. A second call returns the same promise.
+   * Stops gracefully. After `shutdownDelay`, waits up to `shutdownTimeout` for the requests in
+   * progress. `drain.ts` describes when new requests are refused. Then closes, and records in the
+   * store whether all writes have ended and what is still settling. A second call returns the same
+   * promise.
    */
   close(): Promise<Stopped>
   /**
-   * Applies another configuration without refusing a request, and logs what needs a restart. After a
-   * `StartError`, everything stays as it was. A proxy whose stop has begun refuses it.
+   * Applies another configuration without refusing a request, and logs what needs a restart. If it
+   * rejects with a `StartError`, nothing changes. It rejects once a stop is past `shutdownDelay`.
    */
   reload(config: Config): Promise<Applied>
   /**
@@ -52,7 +53,8 @@ export async function serve(
   const died = new Promise<Error>((resolve) => (die = resolve))
   let stopped: Promise<Stopped> | undefined
   let isStopping = false
-  // A stop stays ready while it renews leases, or a load balancer would keep holders from reaching it.
+  // A stopping proxy stays ready while it renews leases. Otherwise a load balancer would keep
+  // holders from reaching it.
   let isUnready = false
 
   const components = await assemble(config, build, {

@@ -27,12 +27,16 @@ export const LEAST_COMMIT_MS = 1_000
 const CACHED_MARKS = 50_000
 
 /**
- * A replica leaves a scope that was unused for one to two of these periods. After a crash, newer owners wait
- * only in scopes that it had not left. Leaving and returning cost a commit each.
+ * A replica deletes its presence in a scope that has been idle for one to two of these periods.
+ * After a crash, newer owners wait only in scopes with a presence. Deleting a presence and
+ * recording it again cost one commit each.
  */
 const IDLE_MS = { shared: 10_000, alone: 60_000 }
 
-/** With a shared store, it stays longer where the owner may write again. That takes about 6 MB. */
+/**
+ * With a shared store, a replica keeps its presence longer in scopes whose owner may write again.
+ * That takes about 6 MB.
+ */
 const WARM = { ms: 300_000, scopes: 20_000 }
 
 /** Everything that a reload or a renewed certificate can change. */
@@ -43,9 +47,9 @@ export interface Snapshot extends ReportSettings {
   readonly leaseLimits: Limits
   /** Undefined without `leases`. */
   readonly leaseEndpoint: LeaseEndpointSettings | undefined
-  /** What all replicas have to agree on. */
+  /** The settings on which all replicas have to agree. */
   readonly fencing: FencingSettings
-  /** What other replicas and the next run have to know. */
+  /** The settings that this session announces to other replicas and to the next run. */
   readonly announced: Naming & { readonly settleMs: number }
 }
 

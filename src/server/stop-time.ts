@@ -2,15 +2,22 @@ import { within, type Clock } from '../base/clock.ts'
 import type { StopLimits } from '../core/proxy/stop.ts'
 
 /**
- * The time for the next leader, idle connections, relayed requests and settle times. A busy client uses each of its
- * connections within it, and so receives `Connection: close` on each. It is at most a quarter of `shutdownTimeout`.
+ * The grace period, in which a stop waits for the next leader, idle connections, relayed requests
+ * and settling writes. A busy client uses each of its connections within this time, and so receives
+ * `Connection: close` on each. `StopTime` caps it at a quarter of `shutdownTimeout`.
  */
 const GRACE_MS = 1_000
 
-/** A step gets this long even if earlier ones have used the grace period, so that requests in transit are served. */
+/**
+ * The minimum time for a step of the stop, even if earlier steps have used up the grace period. It
+ * lets requests in transit be served.
+ */
 export const LEAST_STEP_MS = 200
 
-/** Each request that a stop forwards has at least this long, or a quarter of `shutdownTimeout` if that is less. */
+/**
+ * Each request that a stop forwards has at least this long, or a quarter of `shutdownTimeout` if
+ * that is less.
+ */
 const LEAST_REQUEST_MS = 5_000
 
 /** The limits of a stop that begins now. */
@@ -29,7 +36,7 @@ export class StopTime implements StopLimits {
     this.#clock = clock
   }
 
-  /** The time for a step that shares the grace period. */
+  /** The time for the next step: the rest of the grace period, but at least `LEAST_STEP_MS`. */
   get stepMs(): number {
     return Math.max(this.graceEnd - this.#clock.now(), LEAST_STEP_MS)
   }
@@ -38,12 +45,18 @@ export class StopTime implements StopLimits {
     return this.#leftMs <= 0
   }
 
-  /** The margin is wide, because `expectedMs` comes from requests that may not have ended yet. */
+  /**
+   * Requires at least twice `expectedMs`, because that estimate comes from requests that may not
+   * have ended yet.
+   */
   allowsRequest(expectedMs: number): boolean {
     return this.#leftMs >= Math.max(this.#leastRequestMs, 2 * expectedMs)
   }
 
-  /** From then on, no upload may begin and no worker's request is let in, as either may be slow. */
+  /**
+   * In the second half of `shutdownTimeout`, no upload may begin and no worker's request is
+   * admitted, because either may be slow.
+   */
   get isHalfOver(): boolean {
     return this.#leftMs < this.halfMs
   }
@@ -52,7 +65,10 @@ export class StopTime implements StopLimits {
     return !this.isHalfOver && this.allowsRequest(expectedMs)
   }
 
-  /** The last moment for sending a request that was admitted. It may always wait for half of `shutdownTimeout`. */
+  /**
+   * The latest time at which an admitted request may be sent. It is never earlier than halfway
+   * through `shutdownTimeout`.
+   */
   lastSendAt(expectedMs: number): number {
     return this.#deadline - Math.min(Math.max(this.#leastRequestMs, expectedMs), this.halfMs)
   }

@@ -6,15 +6,18 @@ import { ignoreStoreError, type EmbeddedStore } from '../core/store/store.ts'
 const POLL_MS = 1_000
 
 /**
- * Raises a condition while the files of an SQLite store are not those that the proxy has open. It checks every second,
- * and when `status` or a scrape asks.
+ * Raises a condition while the SQLite files on disk are not the ones that the proxy has open.
+ * Checks every second, and also for `status` and for each scrape of the metrics.
  */
 export class StoreFiles {
   readonly #store: EmbeddedStore
   readonly #conditions: Conditions
   readonly #admin: Admin
   #change: string | undefined
-  /** The admin socket may have gone with the directory. One that is moved back has a dead socket. */
+  /**
+   * The admin socket may have been removed with the data directory. If the directory is moved back,
+   * its socket is dead.
+   */
   #mayLackSocket = false
   #isStopped = false
 
@@ -37,7 +40,8 @@ export class StoreFiles {
     for (;;) {
       await sleep(POLL_MS, undefined, { ref: false })
       if (this.#isStopped) return
-      // The backup needs the socket. A deletion has had time to finish.
+      // Reopen the admin socket, which `backup` needs. The sleep has given a deletion time to
+      // finish.
       if (this.#mayLackSocket) {
         const hasEnded = this.#change === undefined
         if ((await this.#admin.reopenSocket()) && hasEnded) this.#mayLackSocket = false
