@@ -40,7 +40,7 @@ export const clients = z
 
 const MAX_TOKEN = "must be a token, such as '4294967295' or '1.4294967295'"
 
-/** A number is exact here, because the file reader leaves one such as 1.10 as text. */
+/** A YAML number is exact here, because the file reader keeps a number such as 1.10 as text. */
 export const maxToken = z.codec(
   z.union([z.string(), z.number()], { error: MAX_TOKEN }),
   z.custom<Token>(),

@@ -9,7 +9,7 @@ export function largestBufferBytes(settings: WaitSettings): number {
   return settings.routes.reduce((most, route) => Math.max(most, bufferBytesOf(settings, route)), 0)
 }
 
-/** How many bytes the files of all buffered bodies may have together, on all routes. */
+/** The limit on the total size of the files of buffered bodies, across all routes. */
 export function totalFileBytes(largestBuffer: number): number {
   return Math.max(2 * 1024 ** 3, 4 * largestBuffer)
 }

@@ -1,7 +1,7 @@
 /**
- * Loads the configuration. The schema uses the keys and units of the file, and defines the types, defaults,
- * environment variable names and error messages. Components get a complete Config, and never read a source of
- * settings themselves.
+ * Loads the configuration. The schema uses the keys and units of the file, and defines the types,
+ * defaults, environment variable names and error messages. Components get a complete Config, and
+ * never read a source of settings themselves.
  */
 import { isIP } from 'node:net'
 import { dirname, join } from 'node:path'
@@ -45,9 +45,9 @@ import { clientTls, serverTls } from './tls.ts'
 export { coversMethods, READS } from './routes.ts'
 
 export type Config = DeepReadonly<ReturnType<typeof complete>> & {
-  /** Set by `--observe`, with the configured value that the flag has replaced. */
+  /** Set by `--observe`. Holds the configured `unmatchedWrites`, which the flag overrides. */
   readonly observe?: { readonly unmatchedWrites: 'reject' | 'pass' }
-  /** The flag or variable because of which the routes of the file have no effect. */
+  /** The flag or variable that has replaced the routes of the file, if any. */
   readonly routesReplacedBy?: string
   /** The proxy is a Kubernetes sidecar, which the kubelet stops after its app. */
   readonly isSidecar?: true
@@ -71,8 +71,8 @@ export type Loaded =
   | { readonly ok: false; readonly errors: readonly ConfigError[] }
 
 /**
- * Reads all sources, and reports all errors at once. Flags override the environment, which overrides the file,
- * which overrides the defaults.
+ * Reads all sources, and reports all errors at once. Flags override the environment, which
+ * overrides the file, which overrides the defaults.
  */
 export function loadConfig(sources: Sources): Loaded {
   const { given, errors } = gather(sources, Settings)
@@ -106,7 +106,7 @@ export function loadConfig(sources: Sources): Loaded {
   }
 }
 
-/** The settings with which no write is refused. */
+/** Applies `--observe`: enforcing routes only observe, and writes without a route pass. */
 function observeOnly(settings: z.output<typeof Settings>): z.output<typeof Settings> {
   const routes = settings.routes.map((route) =>
     route.mode === 'enforce' ? { ...route, mode: 'observe' as const } : route,
@@ -114,7 +114,7 @@ function observeOnly(settings: z.output<typeof Settings>): z.output<typeof Setti
   return { ...settings, routes, unmatchedWrites: 'pass' }
 }
 
-/** The upstream as the setting `upstream.url` names it. */
+/** Formats the upstream as in the setting `upstream.url`. */
 export function formatUpstream({ upstream: { url, socketPath } }: Config): string {
   return socketPath === undefined ? url : formatAddress({ path: socketPath })
 }
@@ -126,8 +126,8 @@ export interface DataFolder {
 }
 
 /**
- * Finds the data directory in `sources`, ignoring errors in other settings. Returns undefined if they do not
- * set it, or an error if the file cannot be read.
+ * Finds the data directory in `sources`, ignoring errors in other settings. Returns undefined if
+ * they do not set it, or an error if the file cannot be read.
  */
 export function dataFolderOf(sources: Sources): DataFolder | ConfigError | undefined {
   if (sources.flags.data !== undefined) return { path: sources.flags.data, from: '--data' }
@@ -238,7 +238,10 @@ const EVERY_ADDRESS = /^[0.:]+$/
 const SETTLE =
   'must be given if replicas share the store: choose more than the longest time that the API works on one request, including the time in its queue'
 
-/** These detect missing settings that a shared store requires, even if other settings are invalid. */
+/**
+ * The next three schemas detect missing settings that a shared store requires, even if other
+ * settings are invalid.
+ */
 const SharedStore = z.object({ type: z.enum(['postgres', 'etcd']) })
 const LacksSettle = z.object({
   store: SharedStore,
@@ -373,7 +376,7 @@ function fillIn(settings: z.output<typeof Settings>) {
   }
 }
 
-/** Outlasts the longest wait for older writes, with time to spare for the commits. */
+/** The default exceeds the longest wait for older writes, with time to spare for the commits. */
 function defaultTakeoverTimeoutMs(settings: z.output<typeof Settings>): number {
   const { upstream, store, fence, routes } = settings
   const waitMs = longestWaitMs({
@@ -403,8 +406,8 @@ function complete(settings: ReturnType<typeof fillIn>) {
     /** The files for TLS on the data port. Clients need a certificate if there is a `clientCa`. */
     tls: settings.tls,
     /**
-     * Where other replicas reach the data port. Port 0 means the port that `listen` is bound to. Undefined if
-     * there are no other replicas, or if they do not need it.
+     * Where other replicas reach the data port. Port 0 means the port that `listen` is bound to.
+     * Undefined if there are no other replicas, or if they do not need to reach this one.
      */
     advertise: settings.advertise,
     admin,
@@ -425,11 +428,14 @@ function complete(settings: ReturnType<typeof fillIn>) {
       tls: upstream.tls,
       /** Replaces the client's Host header. */
       host: upstream.host,
-      /** Whether a URL with the upstream's port may name it by the client's host name, or by another loopback name. */
+      /**
+       * Whether a URL in a response header may be rewritten if it has the upstream's port, and
+       * either the client's host name or another loopback name.
+       */
       rewritePort: upstream.rewritePort,
       responseTimeoutMs: upstream.responseTimeout,
       readTimeoutMs: upstream.readTimeout ?? upstream.responseTimeout,
-      /** Connections for fenced writes, and as many for unfenced ones. */
+      /** The limit on connections for fenced writes. Unfenced writes may use as many again. */
       maxConnections: upstream.maxConnections,
       /** Connections for reads. */
       maxReads: upstream.maxReads,
@@ -469,7 +475,7 @@ function complete(settings: ReturnType<typeof fillIn>) {
     /** The first match wins. `methods` are in upper case, and GET includes HEAD. */
     routes: settings.routes,
     unmatchedWrites,
-    /** The collector that receives spans. OpenTelemetry's variables can also name one. */
+    /** The collector that receives spans. OpenTelemetry's variables can also specify one. */
     telemetry: settings.telemetry,
     log,
   }

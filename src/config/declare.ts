@@ -1,7 +1,7 @@
 /** The patterns in a route's `declare`. They describe scopes, in the syntax of paths. Pure. */
 import { parsePath, type PathPattern, type PatternError } from './pattern.ts'
 
-/** Unlike a path, a scope need not begin with a slash. */
+/** Adds a leading slash if it is missing. Unlike a path, a scope need not begin with one. */
 export function asPath(scope: string): string {
   return scope.startsWith('/') ? scope : `/${scope}`
 }

@@ -3,13 +3,13 @@ import { canHoldSecret } from './secrets.ts'
 
 /** An invalid setting, described for the user. */
 export interface ConfigError {
-  /** Which setting: `routes[2].scope`; empty if it concerns a source as a whole. */
+  /** The setting, such as `routes[2].scope`. Empty if the error concerns a whole source. */
   readonly path: string
-  /** Where it was given: `fencing.yaml:12:5`, `--listen`, …; empty if it was not given. */
+  /** Where the setting was given, such as `fencing.yaml:12:5` or `--listen`. Empty if nowhere. */
   readonly from: string
-  /** What was found there; empty if `allowed` says enough. */
+  /** Describes the value that was found. Empty if `allowed` says enough. */
   readonly found: string
-  /** What is allowed, or why this is not allowed. */
+  /** What is allowed, or why the value is not allowed. */
   readonly allowed: string
 }
 
@@ -41,7 +41,10 @@ export function formatPath(path: readonly PropertyKey[]): string {
     .replace(/^\./, '')
 }
 
-/** The entry of `names` that the user probably meant: one that is similar to `name`, or ends with it. */
+/**
+ * The entry of `names` that the user probably meant: one that is similar to `name`, or ends with
+ * it.
+ */
 export function nearest(name: string, names: readonly string[]): string | undefined {
   const meant = name.toLowerCase()
   const ending = names.find((known) => /[._]/.test(known) && endsInWord(known.toLowerCase(), meant))

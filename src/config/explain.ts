@@ -66,7 +66,10 @@ function unknownKey(
   return { path: formatPath(shown), from: given.from(path), found: '', allowed }
 }
 
-/** YAML reads the end of `{key:secret}` and of `{key: sec,ret}` as a key without a value. */
+/**
+ * Whether an unknown key may be part of a secret. YAML reads the end of `{key:secret}` and of
+ * `{key: sec,ret}` as a key without a value.
+ */
 function mayBeSecret(path: readonly PropertyKey[], { settings }: RawSettings): boolean {
   const section = path.slice(0, -1)
   return section.length > 0 && canHoldSecret(section) && valueAt(settings, path) === null

@@ -27,7 +27,10 @@ export interface SettingsFile {
   from(path: readonly PropertyKey[]): string
 }
 
-/** The lengths for the fast path. A shorter file gains nothing, and a longer one could exhaust the memory. */
+/**
+ * The range of file lengths that use the fast path. A shorter file gains nothing from it, and a
+ * longer one could exhaust the memory.
+ */
 const FAST_PATH = { from: 8_000, to: 2_000_000 }
 
 const SECOND_DOCUMENT =
@@ -42,7 +45,7 @@ export function readSettingsFile(
     if (options.text instanceof Error) throw options.text
     text = options.text ?? readTextFile(resolve(options.cwd ?? '', name), MAX_FILE_BYTES)
   } catch (error) {
-    // The name may be the text of a configuration.
+    // The user may have passed the text of a configuration, with a password, as the file name.
     const shown = containsLogin(name) ? MASK : name
     return { errors: [errorAt('', `the configuration file ${shown} ${reasonOf(error)}`)] }
   }
@@ -119,13 +122,19 @@ function valuesOf(document: Document.Parsed, lines: LineCounter): unknown {
   return isMap(document.contents) ? withoutExtensions(values as object) : values
 }
 
-/** The tags `!!omap` and `!!set` give a Map and a Set, which would pass as mappings without keys. */
+/**
+ * Converts the Map of `!!omap` and the Set of `!!set`. Otherwise the schema would accept them as
+ * empty mappings.
+ */
 function toPlainValue(_key: unknown, value: unknown): unknown {
   if (value instanceof Map) return Object.fromEntries(value)
   return value instanceof Set ? [...value] : value
 }
 
-/** As in Compose files, top-level x- keys hold anchors. $schema is for editors. */
+/**
+ * Removes the top-level keys that are not settings. As in Compose files, `x-` keys hold anchors.
+ * `$schema` is for editors.
+ */
 function withoutExtensions(values: object): object {
   return Object.fromEntries(Object.entries(values).filter(([key]) => !/^(x-|\$schema$)/.test(key)))
 }

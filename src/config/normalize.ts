@@ -1,12 +1,12 @@
 /**
- * Converts other ways to write a setting to the form that its schema expects. Only values with one meaning are
- * converted. All others stay, so that the schema reports them. Pure.
+ * Converts other ways to write a setting to the form that its schema expects. Only values with one
+ * meaning are converted. All others stay, so that the schema reports them. Pure.
  */
 import * as z from 'zod'
 import { parseBoolean } from '../base/boolean.ts'
 import { isMapping, shapeOf, unwrap, type Schema } from './shape.ts'
 
-/** Returns a copy. Undefined means that the setting is absent. */
+/** Returns a normalized copy of `value`, or undefined if the setting counts as absent. */
 export function normalize(outer: Schema, value: unknown): unknown {
   const schema = unwrap(outer)
   const shape = shapeOf(schema)
@@ -47,7 +47,8 @@ function normalizeKeys(shape: Shape, mapping: Record<string, unknown>): Record<s
 }
 
 function asMapping(schema: Schema, shape: Shape, value: unknown): unknown {
-  // All keys of the section are commented out. For an optional feature, that could mean on or off.
+  // Null means that all keys of the section are commented out. For an optional feature, that could
+  // mean on or off, so the schema reports it.
   if (value === null) return schema instanceof z.ZodPrefault ? {} : value
   if (typeof value !== 'string' && typeof value !== 'number' && typeof value !== 'boolean')
     return value
@@ -67,8 +68,8 @@ function asList(value: unknown, split: (text: string) => string[]): unknown[] | 
 }
 
 /**
- * Splits `a,b`, `[a, "b"]` or one item a line. Only `[]` is an empty list, because an empty variable is probably an
- * accident.
+ * Splits `a,b`, `[a, "b"]` or one item a line. Only `[]` is an empty list, because an empty
+ * variable is probably an accident.
  */
 export function splitList(text: string): string[] {
   const [, inBrackets] = /^\[(.*)\]$/s.exec(text.trim()) ?? []

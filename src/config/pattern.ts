@@ -1,6 +1,6 @@
 /**
- * Parses path patterns (`/jobs/{job:int}/**`), scope templates (`/jobs/{job}`) and the values that a name
- * accepts. Each parser returns a result or a `PatternError`. Pure.
+ * Parses path patterns (`/jobs/{job:int}/**`), scope templates (`/jobs/{job}`) and the values that
+ * a name accepts. Each parser returns a result or a `PatternError`. Pure.
  *
  * Patterns are written decoded (`/a b`, not `/a%20b`), because they are compared with decoded
  * segments.
@@ -47,10 +47,13 @@ export interface PatternError {
   readonly error: string
 }
 
-/** Matching recurses once for each. */
+/** Limits the stack depth, because matching recurses once for each segment. */
 export const MAX_SEGMENTS = 1000
 
-/** Validation, routing and naming each parse every pattern, and do so again at a reload. */
+/**
+ * Memoized, because validation, routing and naming each parse every pattern, and do so again at a
+ * reload.
+ */
 export const parsePath = memoize(20_000, readPattern)
 
 export const NO_LEADING_SLASH = 'a path must begin with /'
@@ -220,8 +223,9 @@ function parseValue(text: string): Part | PatternError {
 }
 
 /**
- * For `paths: literal`: the first of the final segments that the route neither restricts nor uses in
- * its scope. Undefined if there is none, or if its position varies.
+ * For `paths: literal`: the index of the segment at which the key begins. The key consists of the
+ * trailing segments that the route neither restricts nor uses in its scope. Undefined if there is
+ * no key, or if its position varies.
  */
 export function keyStartOf(route: {
   readonly path: string
@@ -244,8 +248,8 @@ export function keyStartOf(route: {
   return varies || (start === segments.length && !rest) ? undefined : start
 }
 
-// The values that a name accepts. A framework may read `017`, `17.json` and `17-title` as 17, so a type
-// has only one spelling for each value.
+// The values that a name accepts. A framework may read `017`, `17.json` and `17-title` as 17, so a
+// type has only one spelling for each value.
 
 export type ValueType = 'int' | 'uuid'
 
@@ -258,7 +262,10 @@ export interface Values {
   read(text: string): string | undefined
 }
 
-/** The maximum length of a scope. Longer text is rejected unmatched, because matching takes time per character. */
+/**
+ * The maximum length of a scope. Longer text is rejected without matching, because the time for
+ * matching grows with the length.
+ */
 const LONGEST = 1024
 
 // With one more digit, an upstream that uses 64-bit integers could read 2^64 + 17 as 17.
@@ -291,9 +298,9 @@ const compile = memoize(2000, (text) => RE2JS.compile(text))
 const compileIgnoringCase = memoize(2000, (text) => RE2JS.compile(text, RE2JS.CASE_INSENSITIVE))
 
 /**
- * Values that match a regular expression as a whole. Text that nearly matches can keep a backtracking
- * engine, such as JavaScript's own, busy for hours. RE2 takes linear time, and so has neither
- * lookaround nor backreferences.
+ * Values that match a regular expression as a whole. Text that nearly matches can keep a
+ * backtracking engine, such as JavaScript's own, busy for hours. RE2 takes linear time, and so has
+ * neither lookaround nor backreferences.
  */
 export function valuesLike(expression: string, ignoreCase = false): Values | PatternError {
   try {

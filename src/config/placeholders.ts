@@ -1,6 +1,6 @@
 /**
- * Finds the placeholders of other frameworks in path patterns and scope templates. They are valid literal text
- * here, so they get a warning and are not refused. Pure.
+ * Finds the placeholders of other frameworks in path patterns and scope templates. They are valid
+ * literal text here, so they get a warning and are not refused. Pure.
  */
 
 /** The first match counts. The group `name` is the placeholder's name, if it has one. */
@@ -31,7 +31,7 @@ const FOREIGN: readonly RegExp[] = [
 ]
 
 export interface Placeholder {
-  /** As it was written: `<int:id>`. */
+  /** The placeholder as it was written: `<int:id>`. */
   readonly found: string
   /** Its equivalent in a path: `{id:int}`. */
   readonly inPath: string
@@ -64,7 +64,7 @@ export function pathWarning(path: string): string | undefined {
   const placeholder = findPlaceholder(path)
   if (placeholder === undefined) return undefined
   const { found, inPath } = placeholder
-  // Of ${id}, the part {id} is a placeholder.
+  // In ${id}, the part {id} is a valid placeholder, so only the $ is literal.
   const literal = found.endsWith('}') ? found.charAt(0) : found
   return `${path}: ${found} is not a placeholder here, so the route matches only paths with a literal "${literal}"; write ${inPath}`
 }

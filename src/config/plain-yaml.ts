@@ -1,10 +1,10 @@
 /**
- * A fast path for files with many routes: js-yaml reads them in a quarter of the time that `yaml` takes.
- * It gives up on errors, and on everything that the two might read differently. Pure.
+ * A fast path for files with many routes: js-yaml reads them in a quarter of the time that `yaml`
+ * takes. It gives up on errors, and on everything that the two might read differently. Pure.
  */
 import { EVENT_ID, SCALAR_STYLE, constructFromEvents, load, parseEvents, type Event } from 'js-yaml'
 
-/** Far more than the settings need. They also bound what aliases expand to. */
+/** These limits are far above what the settings need. They also bound the expansion of aliases. */
 const MAX_DEPTH = 8
 const MAX_KEYS = 100
 const MAX_VALUES = 200_000

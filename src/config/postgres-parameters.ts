@@ -1,13 +1,18 @@
-/** The connection parameters of libpq, up to PostgreSQL 18, and what the proxy does with each. Pure. */
+/**
+ * The connection parameters of libpq, up to PostgreSQL 18, and what the proxy does with each. Pure.
+ */
 import { MASK } from '../base/secrets.ts'
 
 interface Parameter {
   readonly variable?: string
   /** The values that the proxy honours. It refuses others. */
   readonly values?: { readonly pattern: RegExp; readonly error: string }
-  /** Accepted with a warning. It decides neither the database nor the protection. */
+  /**
+   * The parameter is accepted with a warning. It affects neither which database is opened nor how
+   * the connection is protected.
+   */
   readonly ignored?: true
-  /** The value is a path, in whose place people may paste a secret. */
+  /** The value is a path. Users may paste a secret there by mistake. */
   readonly isPath?: true
 }
 
@@ -116,7 +121,10 @@ export const PARAMETERS: ReadonlyMap<string, Parameter> = new Map(Object.entries
 /** An empty value selects the default, and hides the parameter's variable. */
 export type ConnectionParameters = { [name in keyof typeof TABLE]?: string }
 
-/** How other drivers, and typing errors, spell parameters that select or protect the database. */
+/**
+ * Matches misspellings, and other drivers' names, of the parameters that select the database or
+ * protect the connection.
+ */
 const SIGNIFICANT =
   /^(ssl|tls|gss|require|channel|(use|enable).?(ssl|tls|channel))|^(db|database|user|host|server|service|port|socket|connectionstring)[-_]?(name|addr|number|file)?$/i
 

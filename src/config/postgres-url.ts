@@ -30,11 +30,17 @@ export function isPort(digits: string | undefined): boolean {
   return !digits || (Number(digits) >= 1 && Number(digits) <= 65535)
 }
 
-/** Credentials, hosts, database, query. More lenient than `PARTS`: a Secret may leave its password unencoded. */
+/**
+ * Credentials, hosts, database, query. More lenient than `PARTS`: a Secret may leave its password
+ * unencoded.
+ */
 const SECTIONS =
   /^postgres(?:ql)?:\/\/(?:([^/?]*|[^/?:@[]*:(?![0-9]+[?,])[^/@]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/is
 
-/** The parameters that a URL sets. As in libpq, the query overrides the rest, and the last value counts. */
+/**
+ * The parameters that a URL sets. As in libpq, the query overrides the rest, and the last value
+ * counts.
+ */
 export function parsePostgresUrl(url: string): ConnectionParameters | undefined {
   const sections = SECTIONS.exec(url)
   if (sections === null) return undefined
@@ -60,7 +66,7 @@ export function parsePostgresUrl(url: string): ConnectionParameters | undefined 
 }
 
 interface Pair {
-  /** As it is written in the URL. */
+  /** The name as it is written in the URL, before decoding. */
   readonly key: string
   readonly name: string
   readonly encoded: string
@@ -101,7 +107,7 @@ export function withoutPassword(url: string): string {
     .replace(SECRET_PARAMETERS, '$1***')
 }
 
-/** A valid URL, with `***` for all that may be a secret. */
+/** Returns a valid URL with `***` in place of everything that may be a secret. */
 export function printableUrl(url: string): string {
   const path = PARTS.exec(url)?.[5] ?? ''
   const text = withoutPassword(containsLogin(path) ? url.replace(path, `/${MASK}`) : url)

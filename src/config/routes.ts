@@ -1,4 +1,7 @@
-/** The section `routes` of the configuration: the keys of a route, and the checks across keys and routes. */
+/**
+ * The section `routes` of the configuration: the keys of a route, and the checks across keys and
+ * routes.
+ */
 import { METHODS } from 'node:http'
 import * as z from 'zod'
 import { buffer } from './buffer.ts'
@@ -27,7 +30,7 @@ const declaredPattern = z
     if ('error' in pattern) context.addIssue(pattern.error)
   })
 
-/** Methods that only read, unless a route lists GET. */
+/** The methods that count as reads. A route that lists GET treats GET and HEAD as writes. */
 export const READS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE'])
 const WRITES = METHODS.filter((method) => method !== 'CONNECT' && !READS.has(method))
 const FENCED_METHOD =
@@ -37,7 +40,10 @@ const fencedMethod = z
   .toUpperCase()
   .refine((method) => method === 'GET' || WRITES.includes(method), { error: FENCED_METHOD })
 
-/** Characters that servers read differently in a path, or that RFC 3986 does not allow there unencoded. `.` is a final dot. */
+/**
+ * The characters that `allow` may list. Servers interpret them differently in a path, or RFC 3986
+ * does not allow them there unencoded. `.` stands for a final dot.
+ */
 const ALLOWABLE = Array.from('/\\;?#%"<>[]^`{|}.')
 
 /** Characters that are refused even if they are encoded, unless the route allows them. */
@@ -123,7 +129,8 @@ type Names = ReadonlyMap<string, NamedSegment>
 
 function checkCharacters({ path, allow }: RouteSettings, context: z.RefinementCtx): void {
   for (const character of REFUSED) {
-    // Types and names contain none of these.
+    // Searching the whole pattern is safe, because types and names contain none of these
+    // characters.
     if (!path.includes(character) || allow.includes(character)) continue
     const message = `never matches: a target with ${character} is refused, unless allow lists it`
     report(context, ['path'], message)
@@ -190,19 +197,25 @@ function unknownName(name: string, names: Names): string {
 
 type RouteSettings = z.output<typeof route>
 
-/** Whether the route makes a scope from the request. With `declare`, it does so only if `scope` is given. */
+/**
+ * Whether the route derives a scope from the request. A route with `declare` does so only if it
+ * also has `scope`.
+ */
 export function hasOwnScope({ mode, scope, declare }: RouteSettings): boolean {
   return mode !== 'pass' && (scope !== undefined || declare === undefined)
 }
 
-/** The scope of a route. The default is its path without the types of names and without a final `/**`. */
+/**
+ * The scope of a route. The default is its path without the types of names and without a final
+ * `/**`.
+ */
 export function scopeOf({ path, scope }: Pick<RouteSettings, 'path' | 'scope'>): string {
   return scope ?? (path.replace(/\/\*\*$/, '').replace(/\{([^}:*]*)[^}]*\}/g, '{$1}') || '/')
 }
 
 /**
- * Reports each route whose writes all go to an earlier route with an equal path. A wider path may shadow a
- * route on purpose, so `check` only warns of that.
+ * Reports each route that never matches, because an earlier route with an equivalent path takes all
+ * its writes. A wider path may shadow a route on purpose, so `check` only warns of that case.
  */
 function checkRepeated(all: readonly RouteSettings[], context: z.RefinementCtx): void {
   const byShape = new Map<string, (Methods & { index: number })[]>()
@@ -238,5 +251,8 @@ const checkedRoutes = (all: z.ZodArray<typeof checkedRoute>) =>
 
 export const routes = checkedRoutes(list(checkedRoute, ROUTES))
 
-/** With `--observe`, the routes are still to be found. */
+/**
+ * The schema of `routes` with `--observe`. The list may be empty, because the user has yet to find
+ * the routes.
+ */
 export const optionalRoutes = () => checkedRoutes(z.array(checkedRoute, { error: ROUTES }))

@@ -1,11 +1,14 @@
-/** The settings that can hold a secret. `base/secrets.ts` has the rule for them. */
+/** The settings that can hold a secret. `base/secrets.ts` explains how messages treat them. */
 import { isLikelyPath, MASK } from '../base/secrets.ts'
 import { printableUrl, withoutPassword } from './postgres-url.ts'
 import { isMapping } from './shape.ts'
 
 type Path = readonly PropertyKey[]
 
-/** Certificates count too, because one PEM text often contains a certificate and its key. */
+/**
+ * The settings that take the path of a secret file. Certificates are included, because one PEM text
+ * often contains a certificate and its key.
+ */
 const FILES = [
   'tls.cert',
   'tls.key',
@@ -21,16 +24,21 @@ const FILES = [
   'store.tls.key',
 ]
 
-/** Only `store.url` is valid with a login. */
+/**
+ * The settings that take a URL. Only `store.url` may contain a login, but users may put one in any.
+ */
 const URLS = ['upstream.url', 'store.url', 'store.endpoints', 'telemetry.otlp']
 
-/** Also true for the sections around such a setting, as in `store: URL`, and for the whole file. */
+/**
+ * Whether the setting at `path` can hold a secret. Also true for the sections that contain such a
+ * setting, as in `store: URL`, and for the whole file.
+ */
 export function canHoldSecret(path: Path): boolean {
   const prefix = `${nameOf(path)}.`
   return path.length === 0 || [...FILES, ...URLS].some((name) => `${name}.`.startsWith(prefix))
 }
 
-/** A copy of valid settings, in the form of the file, with `***` for all that may be a secret. */
+/** Copies valid settings, in the form of the file, with `***` in place of each possible secret. */
 export function maskSecrets<T>(settings: T): T {
   return mask(settings, []) as T
 }
@@ -59,7 +67,7 @@ export function hasPossibleSecrets(value: unknown, path: Path = []): boolean {
   return mask(value, path) !== (nameOf(path) === 'store.url' ? withoutPassword(value) : value)
 }
 
-/** Leaves out the indexes of lists. */
+/** The setting's dotted name, without list indexes: `clients.keyFile`. */
 function nameOf(path: Path): string {
   return path.filter((key) => typeof key === 'string').join('.')
 }

@@ -27,7 +27,7 @@ interface RouteWaits {
   readonly buffer?: number | undefined
 }
 
-/** 0 if the route buffers nothing. */
+/** The route's buffer size, or 0 if the route buffers nothing. */
 export function bufferBytesOf({ fence }: WaitSettings, route: RouteWaits): number {
   return route.mode === 'pass' ? 0 : (route.buffer ?? fence.bufferBytes ?? 0)
 }
@@ -42,7 +42,10 @@ export function settleRuleOf({ fence, upstream }: WaitSettings, route?: RouteWai
   }
 }
 
-/** How long any write may still take effect after a crash. The store does not know its route. */
+/**
+ * How long any write may still take effect after a crash. This is the maximum over the fenced
+ * routes, because the store does not record a write's route.
+ */
 export function crashSettleMs(settings: WaitSettings): number {
   return longest(settings, longestSettleMs)
 }

@@ -27,7 +27,9 @@ export interface Key {
   readonly schema: Schema
 }
 
-/** The settings below `schema` that an environment variable can set: all except lists of mappings. */
+/**
+ * The settings below `schema` that an environment variable can set: all except lists of mappings.
+ */
 export function keysOf(schema: Schema, path: readonly string[] = []): Key[] {
   const inner = unwrap(schema)
   const shape = shapeOf(inner)

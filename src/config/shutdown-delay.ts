@@ -1,9 +1,13 @@
-/** Where `shutdownDelay` does harm. The proxy and the injector share these warnings. Pure. */
+/**
+ * Warnings for the cases in which `shutdownDelay` does harm. The proxy and the injector share them.
+ * Pure.
+ */
 import { formatDuration } from '../base/duration.ts'
 
 /**
- * Tells the proxy that it is a sidecar which the kubelet stops after its app. It lacks the prefix FENCING_PROXY_,
- * because a Pod may pin an older image, and those refuse unknown variables with that prefix.
+ * Tells the proxy that it is a sidecar which the kubelet stops after its app. The name lacks the
+ * prefix FENCING_PROXY_, because a Pod may pin an older image, and older versions refuse unknown
+ * variables with that prefix.
  */
 export const SIDECAR_VARIABLE = 'FENCING_SIDECAR'
 

@@ -1,6 +1,7 @@
 /**
- * Collects settings from a file, the environment and flags; each overrides the one before. The result records
- * the source of each setting. Only paths with unexpanded syntax are refused here; the schema checks the rest.
+ * Collects settings from a file, the environment and flags; each overrides the one before. The
+ * result records the source of each setting. This module reports errors in the sources, such as
+ * unknown variables, and paths with unexpanded syntax. The schema checks the rest.
  */
 import { parseBoolean } from '../base/boolean.ts'
 import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
@@ -20,13 +21,16 @@ export interface Flags {
   readonly upstream?: string | undefined
   /** Path patterns. They replace all routes of the file. */
   readonly scope?: readonly string[] | undefined
-  /** The allowed names of scopes. One route that declares them for every path replaces all routes of the file. */
+  /**
+   * The scope names that workers may declare. They become one route for all paths, which replaces
+   * the routes of the file.
+   */
   readonly declare?: readonly string[] | undefined
   readonly listen?: string | undefined
   readonly admin?: string | undefined
   /** The data directory, which then also holds the SQLite store. */
   readonly data?: string | undefined
-  /** Turns the lease service on. Its other settings stay. */
+  /** Turns the lease service on, and keeps its other settings. */
   readonly leases?: boolean | undefined
   readonly buffer?: string | undefined
   /** Every fenced route only observes, writes without a route pass, and no route is needed. */
@@ -38,11 +42,14 @@ export interface RawSettings {
   readonly settings: unknown
   /** The source of the setting at `path`, or of its nearest ancestor. */
   from(path: readonly PropertyKey[]): string
-  /** The flag or variable that has replaced the routes of the file, if that has any. */
+  /** The flag or variable that has replaced the routes of the file, if the file has routes. */
   readonly routesReplacedBy: string | undefined
 }
 
-/** `given` is undefined if the file could not be read, because its content is then unknown. */
+/**
+ * Merges the sources, and checks them. `given` is undefined if the file could not be read, because
+ * its content is then unknown.
+ */
 export function gather(
   sources: Sources,
   schema: Schema,
@@ -57,12 +64,15 @@ export function gather(
 
 type Variables = ReadonlyMap<string, Key>
 
-/** The settings that have a variable, by its name. */
+/** Maps the name of each environment variable to its setting. */
 export function variablesOf(schema: Schema): Variables {
   return new Map(keysOf(schema).map((key) => [variableOf(key.path), key]))
 }
 
-/** `gather` without its checks. If `sources` has the file's text, it is pure. `unknown` are names of variables. */
+/**
+ * Like `gather`, but without its checks. Pure if `sources` contains the file's text. `unknown`
+ * lists the names of unknown variables.
+ */
 export function merge(
   sources: Sources,
   schema: Schema,
@@ -80,7 +90,8 @@ export function merge(
     isMapping(settings) && Array.isArray(settings['routes']) && settings['routes'].length > 0
   const origins = new Map<string, string>()
   const flags = fromFlags(sources.flags)
-  // If the environment turns leases off and a flag turns them on, the file's lease settings still apply.
+  // If the environment turns leases off and a flag turns them on, the file's lease settings still
+  // apply.
   const isOverridden = (path: string) => flags.some((flag) => formatPath(flag.path) === path)
   dropOverriddenStore(settings, environment.settings)
   const environmentAlone = environment.settings.filter(
@@ -102,7 +113,10 @@ export function merge(
   return { given: { settings, from, routesReplacedBy }, errors, unknown }
 }
 
-/** Paths and names make different scopes, so not even a flag of one kind overrides a variable of the other. */
+/**
+ * Refuses `scope` together with `declare`, as flags or as variables. The two produce different
+ * scopes, so not even a flag of one kind may override a variable of the other.
+ */
 function mixedRoutes({ flags, env }: Sources): ConfigError[] {
   const sourceOf = (flag: 'scope' | 'declare', variable: string) => {
     if (flags[flag] !== undefined) return `--${flag}`
@@ -199,14 +213,15 @@ const DECLARE = `${PREFIX}DECLARE`
 const LEASES = `${PREFIX}LEASES`
 
 /**
- * Kubernetes sets these variables in every Pod if there is a Service called fencing-proxy or fencing-proxy-…:
- * FENCING_PROXY_SERVICE_HOST, FENCING_PROXY_PORT=tcp://…, FENCING_PROXY_PORT_80_TCP_ADDR and so on.
+ * Kubernetes sets these variables in every Pod if there is a Service called fencing-proxy or
+ * fencing-proxy-…: FENCING_PROXY_SERVICE_HOST, FENCING_PROXY_PORT=tcp://…,
+ * FENCING_PROXY_PORT_80_TCP_ADDR and so on.
  */
 function isFromKubernetes(name: string, value: string): boolean {
   return (
     /_SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)$/.test(name) ||
     /_PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?$/.test(name) ||
-    // A plain number is from a user who meant FENCING_PROXY_LISTEN.
+    // Check the value too: a plain number comes from a user who meant FENCING_PROXY_LISTEN.
     (name.endsWith('_PORT') && /^(tcp|udp|sctp):\/\//.test(value))
   )
 }
@@ -216,7 +231,8 @@ function fromEnvironment(
   known: Variables,
 ): { settings: Setting[]; errors: ConfigError[]; unknown: string[] } {
   const settings: Setting[] = []
-  // Applied last, because variables have no order and this one overrides the other settings of leases.
+  // Turning leases off is applied last, because variables have no order and it must override the
+  // other lease settings.
   const turnedOff: Setting[] = []
   const errors: ConfigError[] = []
   const unknown: string[] = []

@@ -32,7 +32,7 @@ function checkSecret(
 const sqlite = mapping({
   type: z.literal('sqlite').default('sqlite').optional(),
   path: file()
-    // For SQLite this is a database that disappears with the process.
+    // SQLite treats this name as a database that disappears with the process.
     .refine((path) => path !== ':memory:', { error: 'must be the path of a file' })
     .exactOptional(),
   create: yesOrNo().default(true),

@@ -1,6 +1,7 @@
 /**
- * Finds syntax that a shell or a template should have expanded, in the settings that say where data is stored.
- * Taken literally, `${STATE}/fence.db` is a relative path, and each working directory gets an empty store.
+ * Finds syntax that a shell or a template should have expanded, in the settings that say where data
+ * is stored. Taken literally, `${STATE}/fence.db` is a relative path, and each working directory
+ * gets an empty store.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -20,7 +21,7 @@ const SYNTAX: readonly (readonly [kind: string, pattern: RegExp])[] = [
   ['shell quote', /^["']/],
 ]
 
-/** Names the unexpanded syntax in `text`, such as `the unexpanded shell variable $HOME`. */
+/** Describes the unexpanded syntax in `text`, such as `the unexpanded shell variable $HOME`. */
 export function findUnexpanded(text: string): string | undefined {
   for (const [kind, pattern] of SYNTAX) {
     const [found] = pattern.exec(text) ?? []
@@ -34,7 +35,10 @@ export interface UnexpandedPath {
   readonly value: string
   /** From `findUnexpanded`. */
   readonly syntax: string
-  /** An earlier release has stored data under the literal name. Refusing the path would abandon that data. */
+  /**
+   * The literal path exists, because an earlier release has stored data there. Refusing the path
+   * would abandon that data.
+   */
   readonly isInUse: boolean
 }
 
@@ -43,7 +47,10 @@ interface StorageSettings {
   readonly store: { readonly type?: unknown; readonly path?: unknown }
 }
 
-/** Checks `store.path` and `data`, which need not be valid yet. Reads the disk only for a path with such syntax. */
+/**
+ * Checks `store.path` and `data`, which need not be valid yet. Reads the disk only for a path with
+ * such syntax.
+ */
 export function unexpandedPaths({ data, store }: StorageSettings): UnexpandedPath[] {
   const check = (setting: string[], value: unknown, file = '') => {
     if (typeof value !== 'string') return []

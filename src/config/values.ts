@@ -11,7 +11,10 @@ import {
 } from '../base/duration.ts'
 import { formatSize, parseSize } from './size.ts'
 
-/** Parse options. Without them zod compiles a parser, which takes longer than parsing one configuration. */
+/**
+ * Parse options for a schema that is used once. Without them zod compiles a parser, which takes
+ * longer than parsing one configuration.
+ */
 export const ONCE = { jitless: true }
 
 /** A value that is written as text in the file. */
@@ -54,7 +57,7 @@ export function durationOrAuto() {
   )
 }
 
-/** A duration that no timer has to hold. */
+/** A duration that is not used for a timer, and so may exceed `MAX_DURATION_MS`. */
 export function period(atLeastMs: number) {
   const error = `must be a duration such as 12h or 30d, of at least ${formatDuration(atLeastMs)}`
   const parse = (text: string) => {
@@ -78,11 +81,11 @@ export function size(atLeast: number, atMost: number, unit: 'KB' | 'MB') {
   return textValue(error, parse, formatSize, unit)
 }
 
-/** A port alone is on loopback. */
+/** A `host:port` address. A port alone means that port on 127.0.0.1. */
 export const address = (error: string) =>
   textValue(error, (text) => parseAddress(withHost(text, '127.0.0.1')), formatAddress)
 
-/** `:8080` means every address, as in Go programs. */
+/** Adds `host` to a bare port. `:8080` means all addresses, as in Go programs. */
 function withHost(text: string, host: string): string {
   return /^\d+$/.test(text) ? `${host}:${text}` : text.replace(/^\*?:(?=\d+$)/, '0.0.0.0:')
 }
@@ -105,7 +108,7 @@ function parseAddress(text: string): Address | undefined {
   return looksLikeIPv4 && !isIPv4(name) ? undefined : { host: name, port }
 }
 
-/** An address or a Unix socket. A port alone is on every address. */
+/** An address or a Unix socket. A port alone means that port on all addresses. */
 export const addressOrSocket = (error: string) =>
   textValue<Address | SocketPath>(
     error,
@@ -116,7 +119,9 @@ export const addressOrSocket = (error: string) =>
     formatAddress,
   )
 
-/** The kernel limits socket paths to 107 bytes. */
+/**
+ * The path in `unix:/path`. Undefined if it is invalid, or over the kernel's limit of 107 bytes.
+ */
 export function socketPathIn(text: string): string | undefined {
   const [, path] = /^unix:(\/[^\0]*[^\0/])$/.exec(text) ?? []
   return path !== undefined && Buffer.byteLength(path) <= 107 ? path : undefined

@@ -6,11 +6,15 @@ export const INSTALLED_DATA = '/var/lib/fencing-proxy'
 /** The name of the SQLite store in a data folder. */
 export const STORE_FILE = 'fence.db'
 
-/** A sidecar's folder on its volume. The kubelet creates it, with the permissions of the volume's root. */
+/**
+ * A sidecar's folder on its volume. The kubelet creates it, with the permissions of the volume's
+ * root.
+ */
 export const SUB_PATH = 'fencing-proxy'
 
 /**
- * Names the mount of the whole volume, in whose root the first build of 0.1.0 kept the store. It lacks the
- * prefix FENCING_PROXY_, because a Pod may pin an older image, and those refuse unknown variables with that prefix.
+ * Specifies where the whole volume is mounted. The first build of 0.1.0 kept the store in the
+ * volume's root. The name lacks the prefix FENCING_PROXY_, because a Pod may pin an older image,
+ * and older versions refuse unknown variables with that prefix.
  */
 export const VOLUME_ROOT_VARIABLE = 'FENCING_VOLUME_ROOT'

@@ -40,7 +40,7 @@ export function replacedRoutes({ routesReplacedBy }: Config): string[] {
   ]
 }
 
-/** A path with unexpanded syntax is valid only if it is already in use. */
+/** Warns of paths with unexpanded syntax. Such a path is valid only if it is already in use. */
 function literalPaths(config: Config): string[] {
   const { store, data } = config
   const isStoreInData = store.type === 'sqlite' && resolve(dirname(store.path)) === resolve(data)
@@ -50,7 +50,10 @@ function literalPaths(config: Config): string[] {
   )
 }
 
-/** Unlike a path, a prefix names the same store on every machine. So it is not refused. */
+/**
+ * Warns of unexpanded syntax in the etcd prefix. The prefix is not refused, because unlike a path
+ * it refers to the same store on every machine.
+ */
 function literalPrefix({ store }: Config): string[] {
   const syntax = store.type === 'etcd' ? findUnexpanded(store.prefix) : undefined
   if (syntax === undefined) return []

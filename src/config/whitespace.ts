@@ -1,4 +1,7 @@
-/** Converts CR line ends, and the no-break spaces that web pages put into indentation and around values. */
+/**
+ * Converts CR and CRLF line ends to LF. Also replaces the no-break spaces that web pages put into
+ * indentation and around values with plain spaces.
+ */
 export function plainWhitespace(text: string): string {
   const lines = text.replace(/\r\n?/g, '\n')
   if (!lines.includes('\u00a0')) return lines

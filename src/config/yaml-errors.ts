@@ -1,6 +1,6 @@
 /**
- * Explains YAML syntax errors. The parser only reports what it expected where it stopped, and the cause is
- * often on another line.
+ * Explains YAML syntax errors. The parser only reports what it expected where it stopped, and the
+ * cause is often on another line.
  */
 import type { ErrorCode } from 'yaml'
 import { syntaxMessage } from '../base/yaml-syntax.ts'
@@ -83,7 +83,10 @@ export function yamlErrorOf(text: string, reported: ParserError): YamlError {
   return here(`line ${line} is not valid YAML: ${syntaxMessage(reported)}`)
 }
 
-/** The next line with content below `number`, if it is indented deeper than the key on line `number`. */
+/**
+ * The next line with content below `number`, if it is indented deeper than the key on line
+ * `number`.
+ */
 function deeperBelow(lines: readonly string[], number: number): number | undefined {
   const column = (at: number) => /^ *(- +)*/.exec(lines[at - 1] ?? '')?.[0].length ?? 0
   const next = contentBelow(lines, number)

@@ -4,10 +4,10 @@ import type { CST, Document, LineCounter } from 'yaml'
 import { parseSyntax } from '../base/yaml-syntax.ts'
 import { MAX_ROUTES } from './routes.ts'
 
-/** The tokens of a file, and its values after aliases are expanded. */
+/** Limits both the tokens of a file, and its values after aliases are expanded. */
 export const MAX_TOKENS = 1_000_000
 export const MAX_DEPTH = 32
-/** The parser's search for duplicate keys is quadratic. */
+/** Limits the keys of a mapping, because the parser's search for duplicate keys is quadratic. */
 export const MAX_KEYS = 1000
 
 /** Parses the syntax, and throws at the first token that exceeds a limit. */
@@ -39,8 +39,8 @@ function itemsIn(token: CST.Token | undefined): number {
 }
 
 /**
- * Replaces each alias with the node that it names, and throws if that gives too many values. The library's own limit
- * ignores the size of that node, and its search for anchors is quadratic.
+ * Replaces each alias with the node that it refers to, and throws if that gives too many values.
+ * The library's own limit ignores the size of that node, and its search for anchors is quadratic.
  */
 export function resolveAliases(document: Document.Parsed, lines: LineCounter): void {
   const anchors = new Map<string, { node: unknown; size: number }>()
@@ -48,7 +48,7 @@ export function resolveAliases(document: Document.Parsed, lines: LineCounter): v
   function resolve(node: unknown): unknown {
     if (!isNode(node)) return node
     if (isAlias(node)) {
-      // Its name may be a password that begins with *.
+      // Do not quote the alias, because it may be a password that begins with *.
       const alias = `the alias in line ${lines.linePos(node.range?.[0] ?? 0).line}`
       const target = anchors.get(node.source)
       if (target === undefined)
@@ -67,7 +67,7 @@ export function resolveAliases(document: Document.Parsed, lines: LineCounter): v
       pair.key = resolve(pair.key)
       pair.value = resolve(pair.value)
     }
-    // A value inside may have reused the name.
+    // A nested value may have reused the anchor's name. Its later definition wins.
     if (anchor !== '' && !anchors.has(anchor)) anchors.set(anchor, { node, size: size - before })
     return node
   }
