@@ -9,7 +9,7 @@ interface Entry {
   readonly requestId: string
   readonly client: Client
   readonly began: number
-  /** What the connection had sent before this request. */
+  /** How many bytes had been written to the connection before this request. */
   readonly bytesBefore: number
   info?: WriteInfo
   result?: string
@@ -25,7 +25,7 @@ export class AccessLog {
 
   constructor(log: Log, clients: Clients, isOn: () => boolean) {
     this.#log = log.child({ event: 'access' })
-    // It has its own setting, so `log.level` does not hide it.
+    // The access log has its own setting, so `log.level` must not hide it.
     this.#log.level = 'info'
     this.#clients = clients
     this.#isOn = isOn
@@ -81,6 +81,7 @@ function loggedPath(target: string, result: string | undefined): string | undefi
   const path = readablePath(target)
   // Any other target may contain a user and a password.
   if (!path.startsWith('/') && path !== '*') return undefined
-  // `readablePath` hides a lease id only in its proper place and spelling.
+  // `readablePath` hides a lease id only if its position and spelling are right. So in requests
+  // that may contain one, hide every long segment.
   return result === 'lease' || result === 'refused' ? path.replace(/[^/]{20,}/g, '…') : path
 }

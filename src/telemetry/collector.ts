@@ -1,10 +1,11 @@
 /**
- * Chooses where spans go, from `telemetry.otlp` and OpenTelemetry's variables. The SDK reads its other variables
- * itself. As the specification requires, an empty variable is unset, and an unsupported value gets a warning.
+ * Chooses where spans go, from `telemetry.otlp` and OpenTelemetry's variables. The SDK reads its
+ * other variables itself. As the specification requires, an empty variable is unset, and an
+ * unsupported value gets a warning.
  */
 
 export interface Collector {
-  /** As configured, for the log. */
+  /** The collector as the log shows it: `telemetry.otlp`, or the origin of a variable's URL. */
   readonly otlp: string
   /** Receives the spans. */
   readonly url: string
@@ -59,7 +60,7 @@ export function collectorOf(
     warn('OTEL_PROPAGATORS has no effect; the proxy always uses tracecontext')
   }
   return {
-    // A variable's URL can have credentials or a query.
+    // Log only the origin of a variable's URL, which can contain credentials or a query.
     otlp: otlp ?? new URL(url).origin,
     url,
     protocol: protocol === 'http/protobuf' ? protocol : 'http/json',

@@ -10,20 +10,26 @@ export function logFailure(log: Log, event: FailureEvent, error: unknown, messag
   void originOf(error).then((at) => log.error({ event, err: error, at }, message))
 }
 
-/** The error must be logged even if the disk hangs. */
+/**
+ * Limits the search for the source location, because the error must be logged even if the disk
+ * hangs.
+ */
 const FIND_WITHIN_MS = 500
 
 /**
- * The source location of an error, such as `src/core/fence/fence.ts:212`. Uses source maps, because line numbers in the
- * bundle mean nothing to a reader.
+ * The source location of an error, such as `src/core/fence/fence.ts:212`. Uses source maps, because
+ * line numbers in the bundle mean nothing to a reader.
  */
 export function originOf(error: unknown): Promise<string | undefined> {
-  // It fails if the program was upgraded, or its disk fails.
+  // Reading a source map can fail after an upgrade of the program, or on a failing disk.
   const search = find(error).catch(() => undefined)
   return resultWithin(monotonicClock, FIND_WITHIN_MS, search, undefined)
 }
 
-/** Cached by bundle position. Reading a source map is slow, and clients may trigger an error repeatedly. */
+/**
+ * Cached by bundle position. Reading a source map is slow, and clients may trigger an error
+ * repeatedly.
+ */
 const origins = new Map<string, Promise<string | undefined>>()
 
 async function find(error: unknown): Promise<string | undefined> {

@@ -11,7 +11,6 @@ export type Metrics = ReturnType<typeof createMetrics>
 /** The values of `result` for writes, and for other requests. */
 const RESULTS = ['accepted', 'left', ...Object.keys(REFUSALS)]
 const UNFENCED = ['read', 'lease', 'refused', 'answered']
-/** Why an outcome can be unknown. */
 const UNKNOWN: readonly UnknownReason[] = [
   'reset',
   'timeout',
@@ -23,15 +22,18 @@ const UNKNOWN: readonly UnknownReason[] = [
 ]
 
 /**
- * A route's per-request counters. They are passed to the metrics library only on a scrape, because its label
- * lookups would cost more than the fence.
+ * A route's per-request counters. They are passed to the metrics library only on a scrape, because
+ * its label lookups would cost more than the fence.
  */
 export class RouteMeter {
   readonly route: string
   inFlight = 0
   waiting = 0
   #results = new Map<string, number>()
-  /** Durations that the library does not have yet, by code. Typed arrays leave no garbage. */
+  /**
+   * Durations that have not been passed to the library yet, by code. Typed arrays create no
+   * garbage.
+   */
   readonly #exchanges = new Map<string, { readonly seconds: Float64Array; length: number }>()
   readonly #observe: (code: string, seconds: number) => void
 
@@ -76,7 +78,7 @@ export interface Gauges {
   readonly settlingScopes: () => number
   readonly blockingWriteAgeMs: () => number
   readonly scopes: () => Promise<number>
-  /** By kind. */
+  /** The number of findings that need action, by kind. */
   readonly findings: () => Promise<Readonly<Record<string, number>>>
   /** Undefined if leases are off. Their metrics are then left out. */
   readonly leases: { readonly active: () => number; readonly oldestMs: () => number } | undefined
@@ -240,7 +242,7 @@ export function createMetrics(gauges: Gauges) {
     registry,
     of,
     /**
-     * Starts the series of a route at 0. A rate needs two values, so it would miss the first event
+     * Initializes a route's series to 0. A rate needs two samples, so it would miss the first event
      * of a series that only begins with that event. `fencing_upstream_seconds` is left out, because
      * it has fifteen lines for each status.
      */

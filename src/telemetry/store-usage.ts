@@ -7,7 +7,7 @@ interface Usage {
   readonly quotaBytes: number
 }
 
-/** A store fills slowly, and a reading costs each of its servers a scrape. */
+/** How long a reading is reused. A store fills slowly, and each reading scrapes all its servers. */
 const MAX_AGE_MS = 60_000
 
 /** How long a scrape waits for a new reading. */
@@ -16,7 +16,10 @@ const READ_WITHIN_MS = 200
 /** As in the alert FencingProxyStoreNearQuota. */
 const NEARLY_FULL = 0.8
 
-/** Adds the metrics and the condition of a store that has a quota. They have no value until `read` has returned one. */
+/**
+ * Adds the metrics and the condition for a store that has a quota. The metrics have no value until
+ * `read` has returned one.
+ */
 export function addStoreUsage(
   registry: Registry,
   read: () => Promise<Usage | undefined>,

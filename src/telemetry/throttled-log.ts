@@ -21,10 +21,10 @@ interface Window {
 }
 
 /**
- * A rate-limited log for refusals. A client that ignores its refusals can cause thousands per second, which must
- * neither fill the disk nor hide other lines. For each kind, the first hundred in ten seconds are logged, then one
- * line with the number dropped. That normally covers every refusal, even when many owners change at once. The
- * metrics count all of them.
+ * A rate-limited log for refusals. A client that ignores its refusals can cause thousands per
+ * second, which must neither fill the disk nor hide other lines. For each kind, the first hundred
+ * in ten seconds are logged, then one line with the number dropped. That normally covers every
+ * refusal, even when many owners change at once. The metrics count all of them.
  */
 export class ThrottledLog {
   readonly #log: Log

@@ -1,9 +1,9 @@
 /**
- * Exports OpenTelemetry spans: one for each request, and one for each wait of a write. This file is loaded only if
- * a collector is configured.
+ * Exports OpenTelemetry spans: one for each request, and one for each wait of a write. This file is
+ * loaded only if a collector is configured.
  *
- * No request waits for the collector. While it is unavailable, a few thousand spans are buffered, and the rest are
- * dropped.
+ * No request waits for the collector. While it is unavailable, a few thousand spans are buffered,
+ * and the rest are dropped.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import {
@@ -67,8 +67,8 @@ export class Tracing {
   }
 
   /**
-   * Starts a request's span, and puts it into the request's trace headers in place of the client's. So it is the
-   * parent of the upstream's spans, and the log has its trace id.
+   * Starts a request's span, and puts it into the request's trace headers in place of the client's
+   * span. The upstream's spans then become its children, and the log shows its trace id.
    */
   begin(req: IncomingMessage): void {
     const parent = parentOf(req)
@@ -94,7 +94,6 @@ export class Tracing {
     replaceTrace(req, header, parent !== undefined)
   }
 
-  /** Records the result of a request. */
   recordResult(
     req: IncomingMessage,
     { route, scope, token, parts }: WriteInfo,
@@ -107,7 +106,7 @@ export class Tracing {
     const scopes = parts?.map((part) => part.scope)
     if (scopes !== undefined) span.setAttribute('fencing.scopes', scopes)
     if (token !== undefined) span.setAttribute('fencing.token', formatToken(token))
-    // As in the log: these paths may hold the key of a lease.
+    // As in the log, omit the paths that may contain a lease id.
     if (result !== 'lease' && result !== 'refused')
       span.setAttribute('url.path', readablePath(req.url ?? ''))
     if (route === 'none') return
@@ -140,7 +139,7 @@ export class Tracing {
 
   /** Flushes pending spans. May take seconds if the collector does not respond. */
   async stop(): Promise<void> {
-    // It rejects if spans are lost. The log has that already.
+    // `shutdown` rejects if spans are lost. That failure has already been logged.
     await this.#provider.shutdown().catch(() => undefined)
   }
 

@@ -67,9 +67,9 @@ function reportRefusal(
   request: FastifyRequest,
   status: number,
 ): void {
-  // `forbidden` knows the reason.
+  // `forbidden` logs a 403, because it knows the reason.
   if (status === 403) return
-  // A look-up that finds no holder has got its answer.
+  // A 404 for a look-up means that the scope has no holder. That is an answer, not a refusal.
   if (status === 404 && !request.is404 && READS.has(request.method)) return
   const about = { result: status.toString(), requestId: request.id }
   const client = () => clients.of(request.raw)
@@ -87,7 +87,8 @@ function reportRefusal(
     const body = request.body as AcquireBody
     const { scope, holder } = body
     const asking = clients.holder(request.raw, holder ?? undefined)
-    // A relayed request is recorded by the replica that knows the client. `WaitingClients` records a wait.
+    // A relayed request is recorded by the replica that knows the client. `WaitingClients` records
+    // a wait.
     if (request.headers[RELAYED] === undefined && !mayAskAgain(body)) {
       history.note({ event: 'lease_refused', scope: scopes.find(scope) ?? scope, holder: asking })
     }
@@ -116,7 +117,10 @@ const REFUSED = {
   invalid: 'The request for a lease named a scope that no route allows, or had another error.',
 }
 
-/** A 409 and a 5xx are no mistakes of the client or of the settings. */
+/**
+ * Records the result of a request for a lease. A 409 or a 5xx does not count as a mistake of the
+ * client or of the settings.
+ */
 function recordAcquire(
   { recorder, clients, scopes }: Dependencies,
   { raw, headers, body }: FastifyRequest,
@@ -139,7 +143,8 @@ function recordAcquire(
     from,
     status === 400 ? refusedName(body, scopes) : undefined,
   )
-  // Any valid request ends that streak, so a job that runs seldom would not be listed.
+  // Also record an invalid request. Any valid request ends the streak of refusals, so a job that
+  // seldom runs would otherwise not be listed.
   const request = { reason: REFUSED[cause], method: raw.method, sender: from.client ?? from.remote }
   recorder.recordInvalid(request, undefined)
 }

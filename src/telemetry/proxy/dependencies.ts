@@ -10,7 +10,7 @@ import type { Tracing } from '../tracing.ts'
 import type { Request } from '../../core/proxy/request.ts'
 import type { ProxySettings } from '../../core/proxy/settings.ts'
 
-/** The proxy gets such snapshots, and passes them back with its events. */
+/** A settings snapshot. The proxy receives it, and passes it back with its events. */
 export interface ReportSettings extends ProxySettings {
   readonly recording: RecordSettings
 }

@@ -1,4 +1,4 @@
-/** The history entries of a write. It has one in each of its scopes. */
+/** Adds writes to the history. A write with several scopes gets a separate entry in each. */
 import type { Sender, WriteInfo } from '../../base/sender.ts'
 import { REFUSALS } from '../../http/problems.ts'
 import type { WriteEvent } from '../../core/proxy/write-event.ts'
@@ -37,7 +37,10 @@ export function noteWrite(
     history.note({ event: name, route, scope, token, result: 'other_scope' }, sender)
 }
 
-/** A write is forwarded although the fence would refuse it. A bad token has the same entries as when it is refused. */
+/**
+ * Notes a write that is forwarded although the fence would refuse it. A stale or unissued token
+ * gets the same entries as in a refusal, with the result `observed`.
+ */
 export function noteUnenforced(
   deps: ReportDependencies,
   request: Request,
@@ -59,7 +62,8 @@ function noteCauses(
   const event = REFUSALS[refusal.result].history
   if (event === undefined) return
   for (const { route, scope, token, overtakenBy, isBelowFloor } of refusal.causes) {
-    // Readers take the mark of an entry for the token of a newer owner.
+    // Omit a mark that comes from the issue floor, because readers of the history treat `mark` as
+    // the token of a newer owner.
     const mark = isBelowFloor === true ? undefined : (overtakenBy ?? refusal.highest)
     history.note(
       event === 'write_refused'

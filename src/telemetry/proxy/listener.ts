@@ -1,4 +1,6 @@
-/** Reports input that never becomes a request: failed TLS handshakes, and what the parser refuses. */
+/**
+ * Reports input that never becomes a request: failed TLS handshakes, and what the parser refuses.
+ */
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { isTls, transportOf } from '../../http/net/drop.ts'
@@ -79,8 +81,8 @@ const HANDSHAKE_ERRORS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Counts and logs a failed TLS handshake. Resets are no refusals: they come from TCP health checks and from
- * clients that disconnect.
+ * Counts and logs a failed TLS handshake. A reset does not count as a refusal, because resets come
+ * from TCP health checks and from clients that disconnect.
  */
 function reportHandshake(
   { metrics, refusals, recorder }: Telemetry,
@@ -93,7 +95,8 @@ function reportHandshake(
   if (error.code === 'ECONNRESET' && certificateError === null) return
   const result = String(certificateError ?? error.code)
   metrics.of('none').count('refused')
-  // Node has already closed a TLS socket with a bad certificate. Only its transport has the address.
+  // Node has already closed a TLS socket with a bad certificate. Only its transport has the
+  // address.
   const remote = transportOf(socket).remoteAddress
   const reason =
     certificateError === null

@@ -1,4 +1,7 @@
-/** The log lines of a write. It has one in each of its scopes, unless it is accepted. */
+/**
+ * Logs the writes that are refused or have an unknown outcome. A write with several scopes gets a
+ * separate line for each.
+ */
 import type { Outcome } from '../../base/outcome.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { formatToken, type Token } from '../../base/token.ts'
@@ -32,7 +35,10 @@ export function logWrite(
     logRefused(deps, request, refusal, part, 'The write was refused in another of its scopes')
 }
 
-/** A write is forwarded although the fence would refuse it. Only a bad token is logged. */
+/**
+ * Logs a write that is forwarded although the fence would refuse it, but only if its token is stale
+ * or unissued.
+ */
 export function logUnenforced(
   deps: ReportDependencies,
   request: Request,
@@ -121,7 +127,10 @@ function logFailedCheck(
 const OUTCOME_UNKNOWN =
   'it is unknown whether the upstream applied this write; newer owners wait until it has settled'
 
-/** Nobody waits for a write that is not fenced, so only its timeout is logged. */
+/**
+ * Logs an unknown outcome. For an unfenced write, only a timeout is logged, because no newer owner
+ * waits for such a write.
+ */
 function logUnknownOutcome(
   { log, refusals, clients }: ReportDependencies,
   request: Request,

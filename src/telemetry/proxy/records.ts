@@ -26,7 +26,10 @@ export function recordWrite(
   recorder.record(request, event, settings.recording, scopes)
 }
 
-/** If enforcing would refuse a write that can stay open for days, that is recorded now, and not at its end. */
+/**
+ * Records at once that enforcing would refuse a write that can stay open for days. Other writes are
+ * recorded when they end.
+ */
 export function recordIfEndless(
   recorder: Recorder<Request>,
   request: Request,
@@ -36,7 +39,7 @@ export function recordIfEndless(
   if (isEndless(request)) recorder.record(request, event, recording)
 }
 
-/** A request was refused before it had a plan. */
+/** Records a request that was refused before it had a plan. */
 export function recordInvalid(
   { recorder, clients }: Pick<ReportDependencies, 'recorder' | 'clients'>,
   req: IncomingMessage,
@@ -49,12 +52,12 @@ export function recordInvalid(
   if (!isForLeases) countIfWrite(recorder, req.method)
 }
 
-/** An invalid request is lost work, unless its method shows that it only reads. */
+/** Counts an invalid request as a refused write, unless its method shows that it only reads. */
 export function countIfWrite(recorder: Recorder<Request>, method: string | undefined): void {
   if (method === undefined || !READS.has(method)) recorder.countRefused('writes')
 }
 
-/** A WebSocket or a subscription. */
+/** Whether the request is a WebSocket or a subscription. */
 function isEndless(request: Request): boolean {
   return unfencedTraffic(request) === 'read'
 }
@@ -64,10 +67,13 @@ function isUnenforced(event: WriteEvent): boolean {
   return event.decision !== 'accepted' && event.decision !== 'skipped' && event.decision !== 'read'
 }
 
-/** These methods may change what their URL names. */
+/** These methods may change the resource at their URL. */
 const CHANGING: ReadonlySet<string> = new Set(['POST', 'PUT', 'PATCH', 'DELETE'])
 
-/** Only the fence's acceptance shows that the sender holds the names. */
+/**
+ * Records the declared names of an accepted write. Only acceptance by the fence shows that the
+ * sender owns those scopes.
+ */
 function recordNames(
   { names }: Recorder<Request>,
   { method }: Request,

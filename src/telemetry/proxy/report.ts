@@ -39,7 +39,10 @@ export class Report implements ProxyEvents {
     this.#settleWarnings = new SettleWarnings(deps)
   }
 
-  /** From now on, `unavailable` is not recorded, because the refusals of a stop say nothing about the next run. */
+  /**
+   * From this call on, `unavailable` is not recorded, because refusals during a stop say nothing
+   * about the next run.
+   */
   stopping(): void {
     this.#isStopping = true
   }
@@ -75,7 +78,10 @@ export class Report implements ProxyEvents {
       metrics.unknownOutcomes.inc({ route, reason: event.outcome.why })
   }
 
-  /** `plan` is that of the current settings, by which the findings judge the write too. */
+  /**
+   * Checks a write against its settle rule. `plan` must come from the current settings, because the
+   * findings judge the write by those too.
+   */
   #checkSettle(request: Request, plan: Plan, { route, outcome, upstreamMs }: ForwardedWrite): void {
     const rule = settleRuleFor(plan, this.#currentSettings().config)
     if (rule === undefined || upstreamMs === undefined) return
@@ -130,7 +136,8 @@ export class Report implements ProxyEvents {
     const { history, recorder } = this.#deps
     const { route, scope, token, sender, parts = [write] } = write
     history.note({ event: 'write', route, scope, token, result: OVERLAPPED }, sender)
-    // The history has an entry for each scope, and the records count writes.
+    // Record only the first overlapped part: the history has an entry for each scope, but the
+    // records count whole writes.
     if (parts.filter((part) => part.isOverlapped).length === 1)
       recorder.recordOverlap(request, route, recording)
   }
@@ -165,7 +172,7 @@ export class Report implements ProxyEvents {
     metrics.of(route).exchanged(code, (performance.now() - began) / 1000)
   }
 
-  /** Gives a request's result to the metrics, its span and the access log. */
+  /** Passes a request's result to the metrics, the trace and the access log. */
   #count(
     req: IncomingMessage,
     info: WriteInfo,
@@ -191,7 +198,7 @@ export class Report implements ProxyEvents {
     )
   }
 
-  // Requests that are no writes
+  // Requests that are not writes
 
   readEnded({ req }: Request): void {
     this.#count(req, UNROUTED, 'read')
@@ -218,7 +225,7 @@ export class Report implements ProxyEvents {
       'a request was refused before it reached the fence',
       () => clients.of(req),
     )
-    // A stop says nothing about the next run.
+    // Refusals during a stop are not recorded, because they say nothing about the next run.
     if (problem !== 'stopping')
       recordInvalid(this.#deps, req, details.detail ?? titleOf(problem), problem === 'leases-off')
   }

@@ -5,7 +5,10 @@ import type { History } from '../../diagnostics/history/history.ts'
 import type { Metrics } from '../metrics.ts'
 import type { Request } from '../../core/proxy/request.ts'
 
-/** A route's slow writes are logged once in this time, unless one takes twice as long. */
+/**
+ * A route logs at most one slow write in this time, unless a write takes at least twice as long as
+ * the last one logged.
+ */
 const REPEAT_MS = 60_000
 
 interface Telemetry {
@@ -15,12 +18,13 @@ interface Telemetry {
 }
 
 /**
- * Logs that `settle` does not fit the upstream. Ordinary writes show this long before a crash or a store outage lets
- * an older write land late. The rules are in `base/settle.ts`, and the findings use them too.
+ * Warns when `settle` does not fit the upstream. Ordinary writes reveal that long before a crash or
+ * a store outage lets an older write take effect late. The rules are in `base/settle.ts`, and the
+ * findings use them too.
  */
 export class SettleWarnings {
   readonly #telemetry: Telemetry
-  /** Each as the status and the route. */
+  /** The statuses that were already logged, each as `STATUS ROUTE`. */
   readonly #loggedStatuses = new Set<string>()
   /** The last slow write that was logged, by route. */
   readonly #logged = new Map<string, { readonly at: number; readonly durationMs: number }>()
@@ -46,7 +50,10 @@ export class SettleWarnings {
     )
   }
 
-  /** The write has taken this long so far. It may be checked again. */
+  /**
+   * Warns if `durationMs`, the write's time so far, exceeds the settle time. May be called
+   * repeatedly for one write.
+   */
   checkDuration(request: Request, route: string, rule: SettleRule, durationMs: number): void {
     if (!outlastsSettle(durationMs, rule)) return
     const { metrics, log, history } = this.#telemetry
