@@ -1,9 +1,12 @@
-/** Smaller counts are cheap, and always exact. */
+/** Counts below this number are cheap, so they are not cached. */
 const CACHED_FROM = 5_000
 const MS_PER_MARK = 10
 const MAX_AGE_MS = 15 * 60_000
 
-/** Counting visits every mark. So the larger a count is, the longer the returned function reuses it. */
+/**
+ * Caches the result of `count`, which visits every mark. The larger the result, the longer it is
+ * reused.
+ */
 export function cachedCount(count: () => Promise<number>): () => Promise<number> {
   let last = 0
   let validUntil = -Infinity

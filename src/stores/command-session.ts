@@ -1,4 +1,4 @@
-/** The session of a command that opens a store itself. */
+/** The session of a CLI command that opens the store directly, without a proxy. */
 import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatCommandInfo, type Marker } from '../core/store/metadata.ts'
@@ -41,9 +41,11 @@ export async function retry<T>(attempt: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Numbers the commits of one session, and retries those that fail. Each commit must be idempotent. */
+/**
+ * Numbers the commits of one session, and retries those that fail. Each commit must be idempotent.
+ */
 export class CommandSession {
-  /** Metadata in the replicas' format. */
+  /** The session's metadata, in the format that replicas use. */
   readonly about: string
   readonly #store: Store
   #name = ''

@@ -27,12 +27,11 @@ import {
   type Store,
 } from '../core/store/store.ts'
 
-/** The result of a migration. */
 export interface Migrated {
   readonly marks: number
   /** How many scopes already had a higher mark in the new store, which is kept. */
   readonly ahead: number
-  /** Leases that the new store did not have. */
+  /** How many leases were missing in the new store. They were copied, unless `isTaken` is set. */
   readonly leases: number
   /** The leases were not copied, because a running replica is the leader of the new store. */
   readonly isTaken: boolean
@@ -41,10 +40,10 @@ export interface Migrated {
 }
 
 /**
- * Copies marks, both floors, leases and their keys to another store, which may be in use. Its marks only
- * rise, and its leases and key are kept. So a migration is idempotent, and must be repeated after a failure.
- * Until then, replicas refuse writes (migration-marker.ts). No other process may use `from`. Rejects with
- * a `StoreError`.
+ * Copies marks, both floors, leases and their keys to the store `to`, which may be in use. The
+ * marks of `to` only rise, and it keeps its own leases and key, so a migration is idempotent. A
+ * failed migration must be repeated, and replicas refuse writes until then (migration-marker.ts).
+ * No other process may use `from`. Rejects with a `StoreError`.
  *
  * Every token counts as spent afterwards, because a store cannot list the spent ones.
  *
@@ -85,7 +84,8 @@ export async function migrate(
   const ahead = new Set<string>()
   let marks = 0
   for await (const rows of from.maintenance.scan('')) {
-    // A store learns a scope's last grant when something else raises the mark above it.
+    // A store records a scope's last grant when something other than a grant raises the mark above
+    // it. So raise each mark to its last grant first.
     const grants = rows.flatMap(({ scope, lastGrant, raisedBy }) =>
       lastGrant === undefined || isGrant(raisedBy) ? [] : raiseOf(scope, lastGrant, UNKNOWN_HOLDER),
     )
@@ -95,12 +95,13 @@ export async function migrate(
     marks += rows.length
     if (marks % 10_000 < rows.length) report(`${marks} marks so far`)
   }
-  // Only now, because the floors would refuse the marks below them.
+  // Copy the floors after the marks, because a floor would refuse the marks below it.
   if (floor !== undefined) await carryGeneration(session, to, floor, report)
   if (issueFloor !== undefined) await carryIssueFloor(session, from, to, issueFloor, report)
 
-  // Evict the interrupted attempts, also those of releases without a marker. They never had writes in flight. Until
-  // now, they have blocked the replicas of earlier releases that started after them.
+  // Evict the sessions of interrupted attempts, including those of releases that set no marker.
+  // They never had writes in flight. They had to stay until the marks were copied, because they
+  // block replicas of earlier releases that started after them.
   const evicts = sessions.filter((other) =>
     isMarker(other) ? hasSameSource(other, marker) : addressOf(other.about) === COMMAND,
   )
@@ -117,7 +118,7 @@ export async function migrate(
     await session.commit({ leasePuts })
   })
   await session.end()
-  // The end may have failed, or the migration of another store may be unfinished.
+  // A marker remains if `end` failed, or if the migration of another store is unfinished.
   const { sessions: remaining } = await retry(() => to.inspect())
   if (remaining.some(isMarker)) {
     throw new StoreError(`all marks of this file were copied, but ${UNFINISHED_MIGRATION}`)
@@ -129,7 +130,10 @@ function raiseOf(scope: string, to: Token, by: string | undefined): Raise {
   return { scope, to, oldest: undefined, rises: true, spentBy: COMMAND, by }
 }
 
-/** Returns the scopes that have a higher mark. Each commit raises a batch, and deletes the presences of the last. */
+/**
+ * Commits the raises in batches, and returns the scopes that already have a higher mark. Each
+ * commit also deletes the presences that the previous batch created.
+ */
 async function raiseAll(
   session: CommandSession,
   to: Store,
@@ -146,7 +150,10 @@ async function raiseAll(
   return ahead
 }
 
-/** Also raises the target's lower marks, because a running replica admits their owners until they rise. */
+/**
+ * Copies the floor of a resume. Also raises the target's lower marks to that floor, because a
+ * running replica admits a scope's owner until the mark rises.
+ */
 async function carryGeneration(
   session: CommandSession,
   to: SharedStore,
@@ -168,7 +175,11 @@ async function carryGeneration(
   )
 }
 
-/** Also raises the target's marks above the floor where the source may have pruned a higher one. */
+/**
+ * Copies the issue floor. If a mark of the target is not above that floor, and the source has no
+ * mark in the scope, the source may have pruned a higher one. Such a mark is raised above the
+ * floor.
+ */
 async function carryIssueFloor(
   session: CommandSession,
   from: Store,
@@ -199,7 +210,11 @@ async function carryIssueFloor(
   }
 }
 
-/** Counts the leases to copy, and those with a seal of the source's own key, even if the target has them. */
+/**
+ * Passes the leases that the target lacks to `put`, except in the scopes in `ahead`, and counts
+ * them in `leases`. `sealed` counts the leases outside `ahead` that are sealed with the source's
+ * own key, including those that the target already has.
+ */
 async function carryLeases(
   from: Store,
   to: Store,
@@ -226,8 +241,11 @@ async function carryLeases(
 
 const PAGE = 1_000
 
-/** Names the sessions, and the spender of the copied tokens. */
+/** Identifies a migration in its session metadata, and as the spender of the copied tokens. */
 const COMMAND = 'store migrate'
 
-/** A migration commits while it waits. Otherwise running replicas would consider it stalled. */
+/**
+ * The interval at which a migration commits while it waits. Without those commits, running replicas
+ * would consider it stalled.
+ */
 const RENEWAL_MS = 1_000

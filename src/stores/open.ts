@@ -11,11 +11,17 @@ export interface OpenedStore {
   readonly store: Store | SharedStore
   /** The store is new and has no marks. A `DeferredStore` reports that later, in `createdAt`. */
   readonly created: boolean
-  /** The disk has failed, or another process has the store. It opens when that is over. */
+  /**
+   * The store is not open yet, because its disk fails or hangs, or another process has locked it.
+   * It opens once the problem has ended.
+   */
   readonly isDeferred?: boolean
 }
 
-/** Opens the store that `config` names. Rejects with a `StoreError`, also for a locked store unless it `waitsForLock`. */
+/**
+ * Opens the configured store. Rejects with a `StoreError`. A store that another process has locked
+ * is an error too, unless `waitsForLock` is set.
+ */
 export async function openStore(
   config: Config['store'],
   events: StoreEvents,

@@ -1,6 +1,7 @@
 /**
- * Chooses the issue floor for `prune --below`. No floor lets a stale write land, but one that is too high locks owners
- * out for good. So the operator's token is only one of its limits. docs/contributing/pruning.md has the reasons.
+ * Chooses the issue floor for `prune --below`. Whichever floor is chosen, no stale write is
+ * admitted. But a floor that is too high locks owners out permanently, so the operator's token is
+ * only one of several upper limits. docs/contributing/pruning.md explains them.
  */
 import { formatToken, highest, type Token } from '../base/token.ts'
 import {
@@ -23,11 +24,14 @@ export interface RecordedUse extends Use {
   readonly from?: Token | null
 }
 
-/** Both methods take a time in ms since 1970. They fail with a `StoreError` if any history cannot be read. */
+/**
+ * Both methods take a time in ms since 1970. They fail with a `StoreError` if any history cannot be
+ * read.
+ */
 export interface Histories {
-  /** Yields the uses that the histories of all replicas know, in pages. */
+  /** Yields the uses that are recorded in the histories of all replicas, in pages. */
   usesSince(since: number): AsyncIterable<readonly RecordedUse[]>
-  /** A sentence for each history that may lack some uses. */
+  /** Returns a warning for each history that may lack some uses. */
   gapsSince(since: number): Promise<string[]>
 }
 
@@ -41,10 +45,16 @@ export interface FloorRequest {
   readonly maxFloor: Token
 }
 
-/** Shorter than a presence outlasts its write. So one of the two shows every write during a prune. */
+/**
+ * How often the second pass reads the histories again. A presence outlasts its write by more than
+ * this interval, so a write during a prune shows as a presence or in a history.
+ */
 const REREAD_MS = 5_000
 
-/** Other replicas date their entries by their own clocks. */
+/**
+ * Each new read of the histories overlaps the previous one by this much, because other replicas
+ * timestamp their entries with their own clocks.
+ */
 const CLOCK_SKEW_MS = 60_000
 
 const NO_FIRST_MARK =
@@ -63,20 +73,29 @@ export class FloorChoice {
     this.#request = request
   }
 
-  /** Undefined if no mark can be deleted. After the first pass, it can only fall. */
+  /**
+   * The chosen floor, or undefined if no mark can be deleted. After the first pass, it can only
+   * fall.
+   */
   get floor(): Token | undefined {
     if (this.#highestOld === undefined || this.#limit === 0n) return undefined
     return this.#highestOld < this.#limit ? this.#highestOld : ((this.#limit - 1n) as Token)
   }
 
-  /** As JSON: the lowest token in use, unless the operator's is as low, and the gaps in the evidence. */
+  /**
+   * Returns JSON values for the progress report. `limitedBy` is the lowest token in use, or null if
+   * none is below the operator's token. `warnings` describes the gaps in the histories.
+   */
   describe() {
     const use = this.#limitedBy
     const limitedBy = use === undefined ? null : { scope: use.scope, token: formatToken(use.token) }
     return { limitedBy, warnings: this.#gaps }
   }
 
-  /** Reads the histories, and all marks of the store. Yields how many marks it has read. Rejects with a `StoreError`. */
+  /**
+   * Reads the histories, and all marks of the store. Yields how many marks it has read. Rejects
+   * with a `StoreError`.
+   */
   async *firstPass(store: Maintenance, floors: Floors): AsyncGenerator<number> {
     const { since } = this.#request
     this.#gaps = await this.#histories.gapsSince(since)
@@ -85,7 +104,8 @@ export class FloorChoice {
       hasFirstMark ||= uses.some((use) => isFirstMark(use, floors))
       yield 0
     }
-    // Without one, the source may have a counter for each scope, and give the next scope the token 1.
+    // Without a first mark, the tokens of new scopes are unknown. The lock service may have a
+    // counter for each scope, and give the next scope the token 1.
     if (!hasFirstMark) throw new StoreError([NO_FIRST_MARK, ...this.#gaps].join('; '))
     let scanned = 0
     for await (const page of store.scan('')) {
@@ -95,7 +115,10 @@ export class FloorChoice {
     await this.#readNewUses()
   }
 
-  /** Call it before each page of the second pass: an owner may have written since the first pass. Rejects with a `StoreError`. */
+  /**
+   * Reads the histories again if that is due, because an owner may have written since the first
+   * pass. Call it before each page of the second pass. Rejects with a `StoreError`.
+   */
   async update(): Promise<void> {
     if (Math.abs(Date.now() - this.#readAt) >= REREAD_MS) await this.#readNewUses()
   }
@@ -114,8 +137,9 @@ export class FloorChoice {
     for (const { scope, mark, raisedAt } of page) {
       if (raisedAt > since) this.#limitTo({ scope, token: mark })
     }
-    // A history lacks the writes that are still open, and drops entries in a flood. A presence shows both. But a lease
-    // from before leases were turned off never ends, and would limit every floor.
+    // Presences limit the floor too, because a history lacks the writes that are still in flight,
+    // and drops entries in a flood. Marks that a lease issued are skipped: a lease from before
+    // leases were turned off never ends, and would limit every floor.
     const external = page.filter(({ mark, lastGrant }) => mark < this.#limit && mark !== lastGrant)
     for (const batch of batches(external, PRUNE_BATCH)) {
       const unused = new Set((await store.unused(batch)).map(({ scope }) => scope))
@@ -134,7 +158,7 @@ export class FloorChoice {
     while ((await pages.next()).done !== true);
   }
 
-  /** Yields each page after it has applied its limits. */
+  /** Lowers the limit to the lowest token in each page of uses, and then yields the page. */
   async *#readHistories(since: number): AsyncGenerator<readonly RecordedUse[]> {
     this.#readAt = Date.now()
     for await (const uses of this.#histories.usesSince(since)) {
@@ -144,7 +168,10 @@ export class FloorChoice {
   }
 }
 
-/** After `store resume`, a scope without a mark reports the floor of the resume as its previous one. */
+/**
+ * Whether the use gave a scope its first mark, above the issue floor. After `store resume`, such a
+ * use reports the floor of the resume as the previous mark.
+ */
 function isFirstMark({ token, from }: RecordedUse, { floor, issueFloor }: Floors): boolean {
   return (from === null || from === (floor ?? null)) && token > (issueFloor ?? -1n)
 }

@@ -14,10 +14,13 @@ import { StoreError } from '../core/store/store.ts'
 
 export interface PruneRequest {
   readonly prefix: string
-  /** How long ago the mark must have last risen. The wall clock only selects marks: pruning any is safe. */
+  /**
+   * A mark is kept if it rose within this period. A wrong wall clock only changes which marks are
+   * selected, and any mark is safe to prune.
+   */
   readonly unusedForMs: number
   readonly dryRun: boolean
-  /** For tokens from outside. Without it, only marks that leases issued are deleted. */
+  /** Set for external tokens. Otherwise only marks that leases issued are deleted. */
   readonly external?: ExternalTokens | undefined
 }
 
@@ -29,11 +32,17 @@ export interface ExternalTokens {
 
 /** The totals so far. All values are JSON. A dry run reports what a real one would. */
 export interface PruneProgress {
-  /** With `below`, it first counts all marks of the store, and begins again when `limitedBy` appears. */
+  /**
+   * How many marks have been read. With `below`, the first pass counts all marks of the store. The
+   * count restarts with the second pass, which is when `limitedBy` appears.
+   */
   readonly scanned: number
   readonly pruned: number
   readonly kept: {
-    /** Not known to be issued by a lease, or close to the highest token. With `below`: above the floor. */
+    /**
+     * Marks that no lease is known to have issued, or that are close to `token.max`. With `below`,
+     * the marks above the chosen floor.
+     */
     readonly external: number
     readonly recent: number
     /** With a lease or a presence. */
@@ -41,7 +50,10 @@ export interface PruneProgress {
   }
   /** Null until a store's first mark is pruned, or a SQLite store is resumed. */
   readonly issueFloor: string | null
-  /** With `below`, after the first pass: the lowest token in use. Null if none is lower than `below`. */
+  /**
+   * With `below`, after the first pass: the lowest token in use. Null if none is lower than
+   * `below`.
+   */
   readonly limitedBy?: { readonly scope: string; readonly token: string } | null
   /** With `below`, after the first pass: which histories may lack a token that is in use. */
   readonly warnings?: readonly string[]
@@ -56,8 +68,8 @@ export const NEEDS_BELOW =
   'leases are off, so the tokens are external. The proxy cannot make their source continue above a deleted mark, so pass --below TOKEN to a running proxy, with the lowest token that any owner can still send. "fencing-proxy prune --help" says how to find it'
 
 /**
- * Yields before the first change, after each transaction, and at the end. The caller may stop at any of these.
- * Rejects with a `StoreError`.
+ * Yields before the first change, after each transaction, and at the end. The caller may stop at
+ * any of these. Rejects with a `StoreError`.
  *
  * @param maxToken the setting `token.max`
  */
@@ -111,7 +123,8 @@ export async function* prune(
     for (const batch of batches(old, PRUNE_BATCH)) {
       const unused = await store.unused(batch)
       let deleted = unused.length
-      // A chosen floor covers all batches. So only the first locks the row or key on which all commits depend.
+      // A chosen floor covers all batches, so only the first batch raises the store's floor. That
+      // raise locks the row or key on which all commits depend.
       if (deleted > 0) floor = highest(floor, choice?.floor, ...unused.map(({ mark }) => mark))
       if (!dryRun && deleted > 0 && floor !== undefined) deleted = await store.prune(unused, floor)
       pruned += deleted
@@ -125,9 +138,13 @@ export async function* prune(
   }
 }
 
-/** Only a wrong token brings a mark near the maximum. As the floor, it would leave new scopes without tokens. */
+/**
+ * The highest mark that may become the floor. Only a wrong token brings a mark near the maximum,
+ * and a floor that high would leave no tokens for new scopes.
+ */
 function maxFloorBelow(maxToken: Token): Token {
-  // Only the number counts. Otherwise a maximum such as 1.1000000 would keep every mark of its generation.
+  // The margin depends only on the `N` of `G.N`. Otherwise a maximum such as 1.1000000 would
+  // exclude every mark of its generation from pruning.
   const { number } = splitToken(maxToken)
   const isSmall = number > 0n && number <= 2n * SPARE_TOKENS
   return (maxToken - (isSmall ? number - number / 2n : SPARE_TOKENS)) as Token
@@ -141,7 +158,10 @@ function isIssued({ mark, lastGrant, raisedBy }: StoredMark): boolean {
 
 const MAX_PAUSE_MS = 500
 
-/** Each pause lasts as long as the work before it, which leaves a busy store to the writes half of the time. */
+/**
+ * Returns a function that pauses for as long as the work before it took, up to `MAX_PAUSE_MS`. So a
+ * prune occupies a busy store only about half of the time.
+ */
 function pacer(): () => Promise<void> {
   let since = performance.now()
   return async () => {

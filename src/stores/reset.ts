@@ -1,4 +1,7 @@
-/** Lowers a mark that a wrong token has raised. Running proxies cache marks, so none may use the store. */
+/**
+ * Lowers a mark that a wrong token has raised. No proxy may be running on the store, because
+ * proxies cache marks.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatDuration } from '../base/duration.ts'
 import { formatToken, highest, type Token } from '../base/token.ts'
@@ -14,7 +17,10 @@ export interface ResetRequest {
   readonly to: Token
   /** The operator's system user. */
   readonly by: string
-  /** The highest grant in the history. Earlier releases kept no other record once the mark had risen above it. */
+  /**
+   * The highest token for which the history shows a grant. In earlier releases, the store kept no
+   * record of a grant once the mark had risen above it.
+   */
   readonly lastGrant: Token | undefined
   readonly areLeasesOn: boolean
   /** How long the writes of a run without session metadata may still take effect. */
@@ -78,7 +84,8 @@ async function checkReset(store: Store, request: ResetRequest): Promise<StoredMa
       `a lease on ${scope} was granted for the token ${formatToken(lastGrant)}. The mark cannot go below it, or that token would be issued twice`,
     )
   }
-  // A known grant proves nothing here: a restore or a migration may have brought it back from before the prune.
+  // This check applies even if the last grant is known: a restore or a migration may have brought
+  // that grant back from before the prune.
   if (mayBePruned(to, floors)) {
     const lowest = formatToken(impliedMark(to, floors) ?? to)
     throw refusal(
@@ -105,7 +112,10 @@ async function findMark(store: Store, scope: string): Promise<StoredMark | undef
   return undefined
 }
 
-/** Evicts the other sessions once they have been silent for the time that they declared, as a replica would. */
+/**
+ * Evicts the other sessions once they have been silent for the time that they declared, as a
+ * replica would.
+ */
 async function waitOut(
   session: CommandSession,
   others: readonly StoredSession[],

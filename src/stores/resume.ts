@@ -1,4 +1,7 @@
-/** Lets replicas use a shared store again after it has lost marks. `sqlite/resume.ts` does the same for a file. */
+/**
+ * Lets replicas use a shared store again after it has lost marks. `sqlite/resume.ts` does the same
+ * for a file.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatDuration } from '../base/duration.ts'
 import { highest, splitToken, type Token } from '../base/token.ts'
@@ -22,12 +25,16 @@ export interface Resumed {
 }
 
 const POLL_MS = 250
-/** The session of a command declares no TTL. It commits at least once a second. */
+/**
+ * The TTL that is assumed for a command's session, which declares none. A command commits at least
+ * once a second.
+ */
 const COMMAND_TTL_MS = 5_000
 
 /**
- * Refuses while a replica commits. Otherwise halts the store first, so that it stays halted if this is
- * interrupted. Rejects with a `StoreError`.
+ * Halts the store, waits until the last writes have settled, and resumes the store at `generation`.
+ * The halt comes first, so that an interrupted resume leaves the store halted. Rejects with a
+ * `StoreError`, for example if a replica is still committing.
  *
  * @param report receives progress messages
  */
@@ -42,19 +49,21 @@ export async function resume(
     await store.halt('"store resume" has not finished')
   }
   const { sessions } = await store.inspect()
-  // No replica can commit now. But the upstream may still apply their writes, and the store may have lost its
-  // record of them. A migration has no writes.
+  // No replica can commit now. But the upstream may still apply their writes, and the store may
+  // have lost its record of them. A migration has no writes.
   const writers = sessions.filter((session) => !isMarker(session))
   const waitMs = Math.max(silenceMs, ...writers.map(({ about }) => maxSilenceMsOf(about)))
   report(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
-  // Unlike a resume, the scan fails on a damaged mark, and on an old schema that cannot be updated.
+  // The scan fails on a damaged mark, and on an old schema that cannot be updated. Neither prevents
+  // a resume, so the failure is only reported.
   const scan = findHighestMark(store).catch((error: unknown) => {
     if (!(error instanceof StoreError)) throw error
     report(`could not compare the generation with the stored marks: ${error.message}`)
     return undefined
   })
   const [highestMark] = await Promise.all([scan, sleep(waitMs)])
-  // A replica that noticed the loss during the wait has restored the floor that it knew.
+  // Read the floor after the wait. A replica that noticed the loss meanwhile has restored the floor
+  // that it knew.
   const { floor } = await store.inspect()
   if (!(await store.resume(generation, sessions))) {
     throw new StoreError(
@@ -76,7 +85,10 @@ async function findHighestMark({ maintenance }: SharedStore): Promise<Token | un
   return found
 }
 
-/** Watches the sessions for their TTL, in which a replica that reaches the store commits several times. */
+/**
+ * Rejects if a session commits within the longest TTL of `sessions`. A replica that can reach the
+ * store commits several times in that period.
+ */
 async function refuseIfInUse(
   store: SharedStore,
   sessions: readonly StoredSession[],

@@ -1,7 +1,7 @@
 /**
- * Reads connection settings from a mounted Kubernetes Secret, which has one file for each value. The file names
- * follow the Service Binding specification and TLS Secrets. The files are read again for each connection,
- * because passwords and certificates rotate.
+ * Reads connection settings from a mounted Kubernetes Secret, which has one file for each value.
+ * The file names follow the Service Binding specification and TLS Secrets. The files are read again
+ * for each connection, because passwords and certificates rotate.
  */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -30,13 +30,18 @@ export async function readSetting<T>(
   })
 }
 
-/** Keeps only the code of Node's error. As a cause, that error would carry the path. */
+/**
+ * Copies only the code of Node's error. Attaching that error as the cause would reveal the path.
+ */
 function unreadable(setting: string, path: string, error: unknown): StoreError {
   const message = `${setting} ${readFailureAt(path, error)}`
   return Object.assign(new StoreError(message), { code: codeOf(error) })
 }
 
-/** The folder `store.secret` does not exist, or else has this problem. */
+/**
+ * Returns an error that reports `problem` in the folder `store.secret`, or that the folder does not
+ * exist.
+ */
 export function invalidSecret(folder: string, problem: string): StoreError {
   const cause = existsSync(folder) ? `${problem}. Correct the Secret` : 'does not exist'
   return new StoreError(`store.secret: ${describePath(folder, cause, 'folder')}`)

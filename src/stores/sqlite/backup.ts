@@ -13,9 +13,9 @@ const PAGES_AT_ONCE = 100
 const FLUSH_AGAIN_MS = 5
 
 /**
- * Copies an open store to a new file, in steps. `db` can be used between the steps. SQLite applies those
- * changes to the copy too, so the copy shows the store at the end of the backup. Rejects with a `StoreError`,
- * and then leaves no file behind.
+ * Copies an open store to a new file, in steps. `db` can be used between the steps. SQLite applies
+ * those changes to the copy too, so the copy shows the store at the end of the backup. Rejects with
+ * a `StoreError`, and then leaves no file behind.
  *
  * @param spareBytes the space that must stay free, capped at a quarter of the disk
  */
@@ -26,7 +26,8 @@ export async function backUp(db: Database, path: string, spareBytes = 0): Promis
     checkSpace(db, path, spareBytes)
     db.exec(SET_COMPLETE)
     await copyTo(db, draft)
-    // The caller has been told that the backup failed, so it must not appear.
+    // The store was closed meanwhile, so the caller has been told that the backup failed. The file
+    // must not appear after that.
     if (!db.open) throw new StoreError('the store is closed')
     if (!nameDraft(draft, path)) throw new StoreError(alreadyExists(path))
     fsyncPath(dirname(path))
@@ -54,7 +55,8 @@ async function copyTo(db: Database, draft: string): Promise<void> {
   // SQLite would create the file world-readable.
   const file = await open(draft, 'wx', MODE)
   let isCopied = false
-  // Otherwise the last step would sync the whole file, and block commits meanwhile.
+  // Syncs the file during the copy. Otherwise the last step would sync the whole file, and block
+  // commits meanwhile.
   const flush = async () => {
     while (!isCopied) {
       await file.datasync()
@@ -62,7 +64,8 @@ async function copyTo(db: Database, draft: string): Promise<void> {
     }
   }
   const copied = db.backup(draft, { progress: () => PAGES_AT_ONCE })
-  // Waits for both, because a copy that outlived a failed sync would create the deleted draft again.
+  // Waits for both, because a copy that outlived a failed sync would create the deleted draft
+  // again.
   const results = await Promise.allSettled([copied.finally(() => (isCopied = true)), flush()])
   await file.close()
   for (const result of results) if (result.status === 'rejected') throw result.reason

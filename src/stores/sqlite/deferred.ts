@@ -15,8 +15,8 @@ import {
 } from '../../core/store/store.ts'
 
 /**
- * How long to wait for the store before the proxy starts without it. A store of a million scopes opens in less
- * than a second.
+ * How long to wait for the store before the proxy starts without it. A store of a million scopes
+ * opens in less than a second.
  */
 const OPENS_WITHIN_MS = 10_000
 
@@ -25,7 +25,10 @@ const TRY_AGAIN_MS = 1_000
 
 const SILENT = 'the disk of the store does not respond; check the disk and the kernel log'
 
-/** A first start looks the same as the loss of the whole data directory, so this has to be a warning. */
+/**
+ * The warning for a new store. It is needed because a first start looks the same as the loss of the
+ * whole data directory.
+ */
 export const IS_NEW =
   'created a new store, as expected at a first start. If this is not the first, check the path and its volume, because a new store accepts stale tokens'
 
@@ -34,11 +37,13 @@ interface Opened extends EmbeddedStore {
 }
 
 /**
- * Opens a store. If its disk fails or hangs, returns a `DeferredStore` that keeps trying. Reads need no store,
- * so the proxy can serve them meanwhile. Every store call fails with the cause, so no write is admitted.
+ * Opens a store. If its disk fails or hangs, returns a `DeferredStore` that keeps trying. Until it
+ * succeeds, store calls fail with the cause, so no write is admitted. The proxy can still serve
+ * reads, which need no store.
  *
- * With `waitsForLock`, the same holds while another process has the store. Any other error is fatal: this function
- * rejects with it, or reports it through `events.died` if it has already returned.
+ * With `waitsForLock`, the same applies while another process has locked the store. Any other error
+ * is fatal: this function rejects with it, or reports it through `events.died` if it has already
+ * returned.
  */
 export async function openOrWait<E extends Opened>(
   open: () => Promise<E>,
@@ -112,7 +117,7 @@ export class DeferredStore implements EmbeddedStore {
     }
   }
 
-  /** As ISO 8601, if the store has opened and was new. */
+  /** When the store was created, in ISO 8601. Undefined if it is not open yet, or was not new. */
   get createdAt(): string | undefined {
     return this.#createdAt
   }

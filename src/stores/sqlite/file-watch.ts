@@ -1,16 +1,23 @@
 /**
- * Notices that another program has deleted, replaced or overwritten the files of an open store. SQLite does not: it
- * keeps using its descriptors, and the marks are lost at the next start. Everything here blocks.
+ * Notices that another program has deleted, replaced or overwritten the files of an open store.
+ * SQLite does not: it keeps using its descriptors, and the marks are lost at the next start.
+ * Everything here blocks.
  */
 import { closeSync, fstatSync, openSync, readSync, statSync, type BigIntStats } from 'node:fs'
 import { isMissing } from '../../base/errors.ts'
 import { walOf } from './wal.ts'
 
-/** The first pages have the stamp, which each checkpoint changes. */
+/**
+ * How much of the main file is compared. Its first pages contain the stamp, which each checkpoint
+ * changes.
+ */
 const HEAD_BYTES = 64 * 1024
 
 export class FileWatch {
-  /** Closing it would release SQLite's locks, so it stays open for as long as the store. */
+  /**
+   * A descriptor of the main file. It stays open as long as the store does, because closing it
+   * would release SQLite's locks.
+   */
   readonly #fd: number
   readonly #path: string
   readonly #main: BigIntStats
@@ -19,7 +26,7 @@ export class FileWatch {
   #head: Buffer | undefined
   #wasOverwritten = false
 
-  /** `path` has no symbolic links. */
+  /** `path` must not contain symbolic links. */
   constructor(path: string) {
     this.#path = path
     this.#fd = openSync(path, 'r')
@@ -36,13 +43,16 @@ export class FileWatch {
       describeMove(path, this.#main, statOf(path)) ?? describeMove(walPath, this.#wal, wal)
     if (moved !== undefined) return moved
     if (this.#isOverwritten()) return `${path} was overwritten`
-    // SQLite never shortens it.
+    // SQLite never shortens the `-wal` of an open store.
     if ((wal?.size ?? 0n) < (this.#wal?.size ?? 0n)) return `${walPath} was overwritten`
     this.#wal = wal
     return undefined
   }
 
-  /** Runs a checkpoint, which is the only change that the store makes to its main file. */
+  /**
+   * Runs a checkpoint, so that its change to the main file is not reported as an overwrite. The
+   * open store changes that file in no other way.
+   */
   allow(checkpoint: () => void): void {
     this.#wasOverwritten = this.#isOverwritten()
     try {
@@ -66,7 +76,7 @@ export class FileWatch {
     try {
       return head.subarray(0, readSync(this.#fd, head, 0, HEAD_BYTES, 0))
     } catch {
-      // Commits report a disk that fails.
+      // If the disk fails, commits report it.
       return undefined
     }
   }

@@ -38,17 +38,18 @@ import {
 import { COMPLETE, inspectWal, walOf } from './wal.ts'
 
 /**
- * Creates, verifies and opens the store file, and detects the loss of its `-wal` as `complete.ts` describes.
- * Everything here blocks, and runs in the store's thread.
+ * Creates, verifies and opens the store file, and detects the loss of its `-wal` as `complete.ts`
+ * describes. Everything here blocks, so a running proxy calls it in the store's thread.
  *
- * While the store is open, no descriptor for the file may be closed. That would release all of the process's
- * locks on it (fcntl(2), "Record locking").
+ * While the store is open, no descriptor for the file may be closed. That would release all of the
+ * process's locks on it (fcntl(2), "Record locking").
  */
 
 /** Only its owner may read the store, because it holds the sealing key. */
 export const MODE = 0o600
 
-// No remedy may lead to a new store: it has no marks, so stale writes would pass.
+// No error message may suggest creating a new store. It would have no marks, so stale writes would
+// pass.
 const RESTORE = 'restore a backup (fencing-proxy restore FILE)'
 const THEN_RESUME =
   'and then lock old owners out with a new generation N (fencing-proxy store resume --generation N)'
@@ -58,7 +59,7 @@ const CHECK_PATH = 'check the path (--data, store.path), and that its volume is 
 export type FileProblem =
   | 'missing'
   | 'damaged'
-  /** Its `-wal` is missing or damaged, and with it its latest marks. */
+  /** Its `-wal` is missing or damaged, so its latest marks may be lost. */
   | 'incomplete'
   /** Its `-wal` is from another time, or from another store. */
   | 'mismatched'
@@ -94,8 +95,8 @@ export interface OpenedFile {
 }
 
 /**
- * Opens the file, locks it against other processes, and durably records the start of a run. On failure, it
- * throws a `StoreError` and leaves the file unchanged.
+ * Opens the file, locks it against other processes, and durably records the start of a run. On
+ * failure, it throws a `StoreError` and changes no mark.
  */
 export function openFile(path: string, create: boolean): OpenedFile {
   let created = true
@@ -164,8 +165,8 @@ function createIfMissing(path: string, create: boolean): boolean {
 }
 
 /**
- * Builds the store under a temporary name, so that a crash leaves no partial store. Returns false if another
- * process created the store first.
+ * Builds the store under a temporary name, so that a crash leaves no partial store. Returns false
+ * if another process created the store first.
  */
 function createFile(path: string): boolean {
   const folder = dirname(path)
@@ -207,8 +208,8 @@ export function removeDraft(draft: string): void {
 export const AUXILIARY_SUFFIXES = ['-wal', '-shm', '-journal', MARKER_SUFFIX]
 
 /**
- * Gives the draft its final name. Returns false if that name exists. It uses a hard link, because a rename
- * would replace the store of a process that started at the same time.
+ * Gives the draft its final name. Returns false if that name exists. It uses a hard link, because a
+ * rename would replace the store of a process that started at the same time.
  */
 export function nameDraft(draft: string, path: string): boolean {
   try {
@@ -222,7 +223,10 @@ export function nameDraft(draft: string, path: string): boolean {
   return true
 }
 
-/** Gives `path` the owner of `owned`. Root may create a store for another user, who has to be able to open it. */
+/**
+ * When run as root, changes the owner of `path` to that of `owned`. Root may create a store for
+ * another user, who must be able to open it.
+ */
 export function giveTo(owned: string, path: string): void {
   if (process.getuid?.() !== 0) return
   const { uid, gid } = statSync(owned)
@@ -241,7 +245,8 @@ export function fsyncPath(path: string): void {
 function openExisting(path: string): Omit<OpenedFile, 'created'> {
   // SQLite would open a read-only file, fail to lock it, and report a failure of the disk.
   accessSync(path, constants.R_OK | constants.W_OK)
-  // Has to be checked first: SQLite creates a missing `-wal`, deletes a damaged one, and applies any other.
+  // Inspect the `-wal` before SQLite opens it: SQLite creates a missing one, deletes a damaged one,
+  // and applies any other.
   const wal = inspectWal(path).kind
   if (wal === 'mismatched') throw mismatched(path)
   if (wal === 'damaged') throw incomplete(path, `has a damaged ${walOf(path)}, and may have lost`)
@@ -278,7 +283,10 @@ function openExisting(path: string): Omit<OpenedFile, 'created'> {
   }
 }
 
-/** The marker must be gone for good before the `-wal` gets new marks. */
+/**
+ * Deletes the marker of complete.ts. The deletion must be durable before new marks are written to
+ * the `-wal`.
+ */
 function removeMarker(path: string): void {
   if (!existsSync(path + MARKER_SUFFIX)) return
   rmSync(path + MARKER_SUFFIX)
@@ -299,7 +307,10 @@ function mismatched(path: string): StoreFileError {
   )
 }
 
-/** The first prune or resume sets the version and the floor in one transaction. */
+/**
+ * Throws if the format version is that of a pruned store, but the issue floor is missing. That is
+ * damage, because one transaction sets both.
+ */
 function checkIssueFloor(db: Database.Database, path: string): void {
   const isPruned = db.pragma('user_version', { simple: true }) === PRUNED_VERSION
   if (!isPruned || readIssueFloor(db) !== undefined) return
@@ -329,8 +340,8 @@ function checkFormat(db: Database.Database, path: string): void {
 }
 
 /**
- * Makes the store readable only by its owner. Stores of earlier versions, and many restored copies, are
- * world-readable. Returns a warning if it stays so.
+ * Makes the store readable only by its owner. Stores of earlier versions, and many restored copies,
+ * are world-readable. Returns a warning if it stays so.
  */
 function restrictAccess(path: string): string | undefined {
   for (const each of [path, walOf(path)]) {
@@ -349,7 +360,10 @@ function restrictAccess(path: string): string | undefined {
   return undefined
 }
 
-/** Reads every page, so that damage is found now and not during the run. Takes about 0.2 s for 10^6 scopes. */
+/**
+ * Reads every page, so that damage is found now and not during the run. Takes about 0.2 s for 10^6
+ * scopes.
+ */
 function checkIntegrity(db: Database.Database, path: string): void {
   const found: unknown = db.pragma('quick_check(1)', { simple: true })
   if (found !== 'ok') throw new StoreFileError('damaged', damaged(path, String(found)))
@@ -364,8 +378,9 @@ function readRun(db: Database.Database): { clean: boolean; complete: boolean } {
 const WAL_BYTES = 4 * 1024 * 1024
 
 /**
- * Preallocates the `-wal` with zeros, which SQLite reads as the end of the log. While a file grows, each sync
- * must also record its new length, which costs a second disk write. Does nothing if the disk is nearly full.
+ * Preallocates the `-wal` with zeros, which SQLite reads as the end of the log. While a file grows,
+ * each sync must also record its new length, which costs a second disk write. Does nothing if the
+ * disk is nearly full.
  */
 export function reserveWal(path: string): void {
   try {
@@ -438,7 +453,10 @@ function asUser(word = 'by'): string {
   return uid === undefined ? '' : ` ${word} user ${uid}`
 }
 
-/** Names the process that has locked a file. Works only on Linux (proc(5), /proc/locks). */
+/**
+ * Returns the id of the process that has locked the file, as text for a message. Works only on
+ * Linux (proc(5), /proc/locks).
+ */
 function holderOf(path: string): string {
   try {
     const { ino } = statSync(path)

@@ -1,10 +1,11 @@
 /**
- * The lowest generation of a resumed store. Everything here blocks.
+ * Reads and raises the lowest generation of a resumed store. Everything here blocks.
  *
- * It needs no format of its own. Every mark rises to the first token of the generation, and the issue floor rises to
- * the token before that. So each release that can open a pruned store refuses older tokens in every scope, also after
- * its own `restore`, `reset`, `prune` and `store migrate`. The table `lowest_generation` only tells this floor from
- * that of a prune. Earlier releases ignore it.
+ * A resume needs no format version of its own. It raises each lower mark to the first token of the
+ * generation, and the issue floor to the token before that. So each release that can open a pruned
+ * store refuses older tokens in every scope, even after that release's `restore`, `reset`, `prune`
+ * or `store migrate`. The table `lowest_generation` only distinguishes this floor from that of a
+ * prune. Earlier releases ignore the table.
  */
 import type { Database } from 'better-sqlite3'
 import { joinToken, type Token } from '../../base/token.ts'
@@ -20,7 +21,10 @@ export function readGeneration(db: Database): bigint | undefined {
   return query.pluck().safeIntegers().get()
 }
 
-/** For a damaged store, whose generation may be wrong. One that is too high would lock every owner out. */
+/**
+ * Reads the generation of a damaged store, and returns it only if the issue floor confirms it. A
+ * generation that damage has made too high would lock every owner out.
+ */
 export function readConfirmedGeneration(db: Database): bigint | undefined {
   const generation = readGeneration(db)
   if (generation === undefined) return undefined
@@ -37,7 +41,7 @@ export function readFloors(db: Database): Floors {
     : { floor, issueFloor }
 }
 
-/** Never lowers it. Must run in a transaction. */
+/** Does nothing if the generation is already as high. Must run in a transaction. */
 export function raiseGeneration(db: Database, generation: bigint): void {
   if ((readGeneration(db) ?? 0n) >= generation) return
   db.exec(`
@@ -51,14 +55,17 @@ export function raiseGeneration(db: Database, generation: bigint): void {
 
 const RECORD_GENERATION = 'INSERT INTO lowest_generation VALUES ($generation)'
 
-/** With leases, a prune deletes only the marks that count as granted. */
+/**
+ * Records the raised mark as the last grant of each scope that has had a lease. Otherwise the scope
+ * could not be pruned: with leases, a prune deletes only marks that count as granted.
+ */
 const RAISE_GRANTS = `
   INSERT OR REPLACE INTO last_grants
   SELECT scope, $generation, 0 FROM marks
   WHERE generation < $generation
     AND (instr(raised_by, '${GRANT_TAG}') > 0 OR scope IN (SELECT scope FROM last_grants))`
 
-/** `raised_at` stays, because a prune reads it as the last use. */
+/** Keeps `raised_at`, because a prune reads it as the time of the scope's last use. */
 const RAISE_MARKS = `
   UPDATE marks SET generation = $generation, number = 0, raised_by = NULL, spent_by = NULL
   WHERE generation < $generation`

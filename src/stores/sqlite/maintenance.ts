@@ -1,4 +1,7 @@
-/** The SQL behind `Maintenance`. Everything here blocks, and runs in the store's thread. */
+/**
+ * The SQL behind `Maintenance`. Everything here blocks, so a running proxy calls it in the store's
+ * thread.
+ */
 import type { Database } from 'better-sqlite3'
 import { highest, joinToken, splitToken, type Token } from '../../base/token.ts'
 import {

@@ -15,11 +15,13 @@ interface Row {
 }
 
 /**
- * The higher mark wins, and so do the higher issue floor and the higher generation. A store without a mark may have
- * pruned any mark up to its floor, so that floor wins against such a mark of the other store. Must run in a
- * transaction of `target`.
+ * Merges `source` into `target`, keeping the higher mark of each scope, the higher issue floor and
+ * the higher generation. If only one store has a mark in a scope, and that mark is not above the
+ * other store's issue floor, it is dropped: the other store may have pruned a higher one. Must run
+ * in a transaction of `target`.
  *
- * @returns how many marks were added or raised, and how many of the target's are higher or missing in the source
+ * @returns how many marks were added or raised, and how many of the target's are higher or missing
+ *   in the source
  */
 export function mergeMarks(target: Database, source: Database): { taken: number; kept: number } {
   const floors = { issueFloor: readIssueFloor(target) }

@@ -1,14 +1,21 @@
-/** What `restore` and `store resume` share. They open the file without a session, and everything here blocks. */
+/**
+ * Functions that `restore` and `store resume` share. Both commands open the file without a session.
+ * Everything here blocks.
+ */
 import type { Database } from 'better-sqlite3'
 import { maxSilenceMsOf } from '../../core/store/metadata.ts'
 import { StoreFileError } from './file.ts'
 
-/** The next start creates a new key. An imported key counts only with its lease. */
+/**
+ * Deletes all leases and the sealing key. The next start creates a new key. Imported keys may stay,
+ * because each is valid only while its lease exists.
+ */
 export const END_LEASES = 'DELETE FROM leases; DELETE FROM sealing_key'
 
-/** The longest time for which any recorded run has said that its writes may take effect. */
+/** How long writes may still take effect: the longest time in the metadata of any recorded run. */
 export function longestSilenceMs(db: Database): number {
-  // The last run is among the earlier runs only if the store has recorded its writes in flight.
+  // Read `run` too: the last run is in `earlier_runs` only if the store recorded that it had writes
+  // in flight.
   const runs = db
     .prepare<[], string | null>('SELECT about FROM run UNION SELECT about FROM earlier_runs')
     .pluck()
@@ -22,7 +29,10 @@ export function closeStore(db: Database): void {
   db.close()
 }
 
-/** A file of another program or version may be intact, and must not be replaced. */
+/**
+ * Whether the error means that marks are lost, so that the file may be replaced. A file of another
+ * program or version may be intact, and must not be replaced.
+ */
 export function isLoss(error: unknown): error is StoreFileError {
   return (
     error instanceof StoreFileError && error.problem !== 'foreign' && error.problem !== 'unknown'

@@ -1,11 +1,13 @@
 /**
  * Restores a backup into a store that is not in use.
  *
- * Marks must only rise. So if the existing store is readable, the backup's marks are merged into it in one
- * transaction. Only a damaged or missing store is replaced. A crash leaves either the old store or the new one.
+ * Marks must only rise. So if the existing store is readable, the backup's marks are merged into it
+ * in one transaction. Only a damaged or missing store is replaced. A crash leaves either the old
+ * store or the new one.
  *
- * All leases and the sealing key are deleted. The next start creates a new key, which invalidates all issued
- * tokens. Otherwise a token issued after the backup would pass again when its number is reissued.
+ * All leases and the sealing key are deleted. The next start creates a new key, which invalidates
+ * all issued tokens. Otherwise a token issued after the backup would pass again when its number is
+ * reissued.
  */
 import {
   accessSync,
@@ -71,7 +73,8 @@ export interface Restored {
 }
 
 /**
- * Restores the store at `path` from `file`. Rejects with a `StoreError`, and then no mark has changed.
+ * Restores the store at `path` from `file`. Rejects with a `StoreError`, and then no mark has
+ * changed.
  *
  * @param settleMs how long the writes of a run without session metadata may still take effect
  * @param report receives progress messages
@@ -94,7 +97,8 @@ export async function restore(
     const wasMissing = target === 'missing'
     if (typeof target === 'string') {
       reserve(store)
-      // The writes that its last run left in flight are unknown. Let them settle now, before the next start.
+      // The store cannot show which writes its last run left in flight. So let them settle now,
+      // before the next start.
       const waitMs = Math.max(settleMs, backup.silenceMs)
       report(
         `the store ${path} is ${target}; waits ${formatDuration(waitMs)}, until its last writes have settled`,
@@ -150,7 +154,10 @@ function openTarget(
   }
 }
 
-/** The next start merges the store in the root of the volume, and must not bring its leases back. */
+/**
+ * Ends the leases of the store in the root of the volume, if there is one. Otherwise the next start
+ * would bring them back when it merges that store.
+ */
 function endFormerLeases(location: StoreLocation): void {
   const { db } = openFormer(location) ?? {}
   if (db === undefined) return
@@ -162,10 +169,11 @@ function endFormerLeases(location: StoreLocation): void {
 }
 
 /**
- * Creates a store at `draft` with only the marks of `file`, which is not changed. All tokens count as spent,
- * because they may have been spent since the backup.
+ * Copies the store `file` to `draft`, without its leases, sealing key, presences and earlier runs.
+ * `file` is not changed. All tokens count as spent, because they may have been spent since the
+ * backup.
  *
- * @param walBytes how much of its `-wal` to use, if that is lost, damaged or mismatched
+ * @param walBytes how much of the `-wal` of `file` to use, if it is lost, damaged or mismatched
  */
 function copyMarks(file: string, draft: string, walBytes?: number) {
   copyWritable(file, draft)
@@ -239,8 +247,9 @@ function takeMarks(db: Database, from: string): { taken: number; kept: number } 
 }
 
 /**
- * Merges what is readable of a store whose `-wal` is lost, damaged or mismatched into the draft. Returns how many
- * marks were higher. Part of a `-wal` may not fit the main file, so that is also tried alone.
+ * Merges the readable marks of a store whose `-wal` is lost, damaged or mismatched into the draft.
+ * Returns how many marks were added or raised. The intact part of a damaged `-wal` may not fit the
+ * main file, so the fallback is to read the main file alone.
  */
 function salvage(store: string, draft: string): number {
   const wal = inspectWal(store)
@@ -261,7 +270,10 @@ function salvage(store: string, draft: string): number {
   return 0
 }
 
-/** Keeps the lowest generation of a store whose marks may be unreadable, if its main file still shows it. */
+/**
+ * Copies the lowest generation of the old store to the draft, if it can still be read from the main
+ * file. That can work even if the marks are unreadable.
+ */
 function salvageGeneration(store: string, draft: string): void {
   const generation = findGenerationIn(store)
   if (generation === undefined) return
@@ -280,14 +292,15 @@ function findGenerationIn(store: string): bigint | undefined {
     keep(store, alias)
     const db = retain(new Sqlite(alias, { readonly: true }))
     try {
-      // Otherwise SQLite reads nothing of a file that is cut short.
+      // Without this pragma, SQLite reads nothing from a truncated file.
       db.unsafeMode().pragma('writable_schema = ON')
       return readConfirmedGeneration(db)
     } finally {
       db.close()
     }
   } catch {
-    // Damage can cause any error, and none may prevent the restore. That reports a loss in any case.
+    // Damage can cause any error, and none may prevent the restore. The restore reports a possible
+    // loss of marks in any case.
     return undefined
   } finally {
     removeDraft(alias)
@@ -305,7 +318,10 @@ function tryToCopy(store: string, draft: string, walBytes: number): boolean {
   }
 }
 
-/** Puts an empty file in the place of a missing store. The proxy refuses that, but would create a missing one. */
+/**
+ * Creates an empty file if the store is missing. A proxy refuses to start on an empty file, but
+ * would create a new store if there were no file.
+ */
 function reserve(store: string): void {
   if (existsSync(store)) return
   closeSync(openSync(store, 'wx', MODE))
@@ -314,9 +330,10 @@ function reserve(store: string): void {
 }
 
 /**
- * Replaces a store that cannot be opened with the draft, and moves the old files aside. Returns whether there
- * were any. After a crash at any step, the proxy either opens the new store or refuses the old one. The exception is
- * an old main file that is complete by itself: it opens once its `-wal` has been moved.
+ * Replaces a store that cannot be opened with the draft, and moves the old files aside. Returns
+ * whether there were any. After a crash at any step, the proxy either opens the new store or
+ * refuses the old one. The exception is an old main file that is complete by itself: it opens once
+ * its `-wal` has been moved.
  */
 function replace(store: string, draft: string, aside: string): boolean {
   const folder = dirname(store)
@@ -325,7 +342,7 @@ function replace(store: string, draft: string, aside: string): boolean {
   const beside = AUXILIARY_SUFFIXES.filter((suffix) => existsSync(store + suffix))
   giveTo(store, draft)
   if (hasContent) keep(store, aside)
-  // SQLite would apply them to the new file.
+  // Move the auxiliary files first, or SQLite would apply them to the new main file.
   for (const suffix of beside) renameSync(store + suffix, aside + suffix)
   fsyncPath(folder)
   renameSync(draft, store)
@@ -333,7 +350,7 @@ function replace(store: string, draft: string, aside: string): boolean {
   return hasContent || beside.length > 0
 }
 
-/** Gives a file a second name. */
+/** Creates `name` as a hard link to `path`, or else as a copy. */
 function keep(path: string, name: string): void {
   try {
     linkSync(path, name)

@@ -1,9 +1,11 @@
 /**
- * `store resume` for a SQLite store that is not in use. The result is that of `SharedStore.resume`.
+ * `store resume` for a SQLite store that is not in use. It has the same effect as
+ * `SharedStore.resume`.
  *
- * One transaction locks the old owners out. The wait for their writes follows, because the store may have lost its
- * record of them. Meanwhile the store has the command's session as an earlier run. That session names no scopes. So
- * if the wait is interrupted, a proxy of any release admits no write and grants no lease until it has waited itself.
+ * One transaction locks the old owners out. The command then waits for their writes, because the
+ * store may have lost its record of them. During the wait, the store lists the command's session as
+ * an earlier run, whose metadata specifies no scopes. So if the wait is interrupted, a proxy of any
+ * release admits no write and grants no lease until it has waited itself.
  */
 import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
@@ -73,7 +75,10 @@ function readHighestMark(db: Database): Token | undefined {
   return highest(row && joinToken(row.generation, row.number), readIssueFloor(db))
 }
 
-/** Returns how long the writes of the old owners may still take effect. */
+/**
+ * Raises the generation and ends all leases. Returns how long the writes of the old owners may
+ * still take effect.
+ */
 function lockOut(db: Database, { generation, silenceMs }: ResumeRequest): number {
   const waitMs = Math.max(silenceMs, longestSilenceMs(db))
   db.transaction(() => {
@@ -82,7 +87,8 @@ function lockOut(db: Database, { generation, silenceMs }: ResumeRequest): number
     const about = formatCommandInfo('store resume', waitMs)
     db.prepare('INSERT INTO earlier_runs (about) VALUES (?)').run(about)
   })()
-  // If the `-wal` is lost after an interruption, `restore` salvages only the main file.
+  // Move the change to the main file. If the command is interrupted and the `-wal` is then lost,
+  // `restore` can salvage only that file.
   checkpoint(db)
   return waitMs
 }
@@ -122,7 +128,10 @@ function openOrCreate(
   return { db: openFile(path, false).db, isNew: true }
 }
 
-/** The store gets its name last. Without the generation, it would admit every token. */
+/**
+ * Creates a store under a temporary name, and gives it the name `path` only after setting its
+ * generation. Before that, the store would admit every token.
+ */
 function createResumed(path: string, request: ResumeRequest): void {
   const draft = draftOf(path)
   try {

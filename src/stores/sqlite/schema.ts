@@ -2,16 +2,22 @@
 import type { Database } from 'better-sqlite3'
 import { MIGRATIONS } from '../legacy/sqlite/migrations.ts'
 
-/** "fenc" */
+/** The ASCII bytes of "fenc". */
 export const APPLICATION_ID = 0x66656e63
 const SCHEMA_VERSION = 6
-/** The same tables, with an issue floor. Only a prune or a resume sets it, so that builds without `prune` refuse the store. */
+/**
+ * The version of a store that has an issue floor. The tables are the same. Builds without `prune`
+ * refuse this version, so it is set only together with the floor.
+ */
 export const PRUNED_VERSION = 7
 
 /**
- * `marks.presence` records which writes may be in flight: 0 none, 1 writes with the mark, 2 older writes too.
- * `left_behind` has the oldest token with which an earlier run may have left writes in flight. `earlier_runs`
- * has the distinct session metadata of those runs. `stamp.ts` explains `run.renewals`.
+ * - `marks.presence` records which writes may be in flight: 0 for none, 1 for writes whose token is
+ *   the mark, 2 for older writes too.
+ * - `left_behind` holds, for each scope, the oldest token with which an earlier run may have left
+ *   writes in flight.
+ * - `earlier_runs` holds the distinct session metadata of those runs.
+ * - `run.renewals` is the stamp that `stamp.ts` explains.
  */
 export const NEW_STORE = `
   BEGIN;
@@ -56,8 +62,9 @@ export const NEW_STORE = `
 `
 
 /**
- * Begins a run after an unclean stop, by moving the last run's presences to `left_behind`. An existing row has
- * an older token and is kept. If the last run had older writes too, their token is unknown, and 0 is used.
+ * Begins a run after an unclean stop, by moving the last run's presences to `left_behind`. An
+ * existing row has an older token and is kept. If the last run had older writes too, their token is
+ * unknown, and 0 is used.
  */
 export const BEGIN_RUN = `
   INSERT INTO left_behind (scope, generation, number)
@@ -73,8 +80,8 @@ export const BEGIN_RUN = `
 `
 
 /**
- * Tables that older releases ignore. `issue_floor` has one row after a prune or a resume. `last_grants` has the token
- * of a scope's last lease, if something else has raised the mark since.
+ * Tables that older releases ignore. `issue_floor` has one row after a prune or a resume.
+ * `last_grants` has the token of a scope's last lease, if something else has raised the mark since.
  */
 const ADDITIONS = `
   CREATE TABLE IF NOT EXISTS issue_floor (generation INTEGER NOT NULL, number INTEGER NOT NULL) STRICT;

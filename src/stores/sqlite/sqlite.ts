@@ -36,11 +36,12 @@ interface Waiting {
 }
 
 /**
- * A store in an SQLite file, which only one process can open at a time. A worker thread does all the work, and
- * responds in the order of the calls.
+ * A store in an SQLite file, which only one process can open at a time. A worker thread does all
+ * the work, and responds in the order of the calls.
  *
- * The only other sessions are earlier runs that may have left writes in flight. The file lock proves that they
- * are dead. Runs with the same metadata appear as one silent session, which the replica evicts like any other.
+ * The only other sessions are earlier runs that may have left writes in flight. The file lock
+ * proves that they are dead. Runs with the same metadata appear as one silent session, which the
+ * replica evicts like any other.
  */
 export class SqliteStore implements EmbeddedStore {
   readonly maxRaises = 1000
@@ -70,8 +71,8 @@ export class SqliteStore implements EmbeddedStore {
   #onExit: (() => void) | undefined
 
   /**
-   * Rejects with a `StoreError` that names the problem and its remedy. After a `DiskError` or a `LockedError`,
-   * the file itself may be intact.
+   * Rejects with a `StoreError` that names the problem and its remedy. After a `DiskError` or a
+   * `LockedError`, the file itself may be intact.
    */
   static open({ path, create }: StoreFile, events: StoreEvents): Promise<SqliteStore> {
     const thread = takeStoreThread()
@@ -109,8 +110,8 @@ export class SqliteStore implements EmbeddedStore {
   async commit(commit: Commit): Promise<Committed> {
     const { session, opens } = commit
     if (opens !== undefined) {
-      // Locking the file has already begun the session. Its metadata is stored with its first change, because
-      // until then it has no writes in flight.
+      // Locking the file has already begun the session. Its metadata is stored with its first
+      // change, because until then it has no writes in flight.
       this.#about = opens
       this.#isAboutPending = true
       return this.#result(session, [])
@@ -261,7 +262,7 @@ export class SqliteStore implements EmbeddedStore {
   }
 }
 
-/** The session that stands for earlier runs. */
+/** The name of the session that represents a group of earlier runs. */
 function nameOf({ id }: EarlierRuns): string {
   return `earlier-${id}`
 }

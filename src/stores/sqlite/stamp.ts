@@ -1,28 +1,32 @@
 /**
- * Tells whether a `-wal` belongs to a main file. SQLite applies any `-wal` that it finds, so one from an earlier
- * copy would roll marks back.
+ * Checks whether a `-wal` belongs to a main file. SQLite applies any `-wal` that it finds, so one
+ * from an earlier copy would roll marks back.
  *
- * The column `run.renewals` is the store's stamp. Each checkpoint, and each transaction that changes marks, sets it
- * to a random number. The first transaction in a `-wal` keeps the stamp that the main file had then, and the main
- * file later gets pages only from that `-wal`. So after any crash, the main file has one of its stamps.
+ * The column `run.renewals` is the store's stamp. Each checkpoint, and each transaction that
+ * changes marks, sets it to a random number. The first transaction in a `-wal` leaves the stamp as
+ * it is in the main file. From then on, the main file receives pages only from that `-wal`. So
+ * after any crash, the stamp of the main file also occurs in its `-wal`.
  *
- * Releases up to 0.3.0 only increment the column, at a clean stop and in an empty commit. The same rule holds for
- * their files, but detects less.
+ * Releases up to 0.3.0 only increment the column, at a clean stop and in an empty commit. The same
+ * rule holds for their files, but detects fewer mismatches.
  *
- * SQLite cannot read the two files apart without changing them, so this reads the pages itself
- * (https://sqlite.org/fileformat2.html).
+ * SQLite cannot read the two files separately without changing them, so this module parses the
+ * pages itself (https://sqlite.org/fileformat2.html).
  */
 import { closeSync, openSync, readSync } from 'node:fs'
 
-/** It is halved, so that an earlier release can increment it. */
+/**
+ * Sets a new stamp. The number is halved, so that an earlier release can increment it without an
+ * overflow.
+ */
 export const STAMP = 'UPDATE run SET renewals = random() / 2'
 
 /** The committed part of a `-wal`. */
 export interface Log {
-  /** Whether it began after a checkpoint, and not when the store was opened. */
+  /** Whether the log began after a checkpoint, rather than when the store was opened. */
   readonly isRestarted: boolean
   readonly pageBytes: number
-  /** Oldest first. Each page overwrites the bytes of the one before. */
+  /** Yields the pages, oldest first. They share one buffer, so each overwrites the previous one. */
   readonly pages: () => Iterable<Page>
 }
 
@@ -40,10 +44,13 @@ interface RunRow {
   readonly isRandom: boolean
 }
 
-/** Reads the main file's version of a page. Beyond the end of the file, it has zeros. */
+/** Reads the main file's version of a page. Bytes beyond the end of the file are zero. */
 type ReadMain = (number: number) => Buffer
 
-/** In doubt it returns true, because a store that has crashed must open. This process must not have the store open. */
+/**
+ * Whether `log` belongs to the main file at `path`. Returns true when in doubt, because a store
+ * must open after a crash. This process must not have the store open.
+ */
 export function belongsTo(path: string, log: Log): boolean {
   const rows: RunRow[] = []
   for (const page of log.pages()) {
@@ -68,7 +75,8 @@ export function belongsTo(path: string, log: Log): boolean {
     const same = rows.filter(({ stamp }) => stamp === main.stamp)
     if (same.length === 0) return false
     if (main.isRandom || !log.isRestarted) return true
-    // An earlier release wrote the files, so the main file may be from another time in spite of its stamp.
+    // An earlier release wrote the files. Its stamps rarely change, so the main file may be from
+    // another time even though its stamp matches.
     if (main.isClean) return same.some(({ isClean }) => isClean)
     return !(main.isComplete && isBackup(readMain(1)) && wouldChange(readMain, log))
   } finally {
@@ -82,7 +90,10 @@ const [ZERO, ONE] = [8, 9]
 /** The length of an integer, by its serial type. */
 const INTEGER_BYTES = [0, 1, 2, 3, 4, 6, 8]
 
-/** Recognizes the page of `run` in every format: no other table has a row that begins with two flags and goes on. */
+/**
+ * Parses the page of the table `run`, or returns undefined for another page. In every format
+ * version, only `run` has a row that begins with two flags and has further columns.
+ */
 function parseRun({ number, bytes }: Page): RunRow | undefined {
   if (bytes[0] !== TABLE_LEAF || bytes.readUInt16BE(3) !== 1) return undefined
   const cell = bytes.subarray(bytes.readUInt16BE(8))
@@ -101,7 +112,10 @@ function parseRun({ number, bytes }: Page): RunRow | undefined {
   }
 }
 
-/** Whether the file is a database whose schema does not put `run` on that page. SQLite reports any other file. */
+/**
+ * Whether the file is a database whose schema does not put `run` on page `runPage`. False for a
+ * file that is not a database, because SQLite reports that itself.
+ */
 function hasOtherLayout(firstPage: Buffer, runPage: number): boolean {
   // The columns `type`, `name`, `tbl_name` and `rootpage` of `sqlite_schema`.
   const entry = `tablerunrun${String.fromCharCode(runPage)}`
@@ -113,7 +127,11 @@ function isBackup(firstPage: Buffer): boolean {
   return firstPage.readUInt32BE(24) === 1 && firstPage.readUInt32BE(40) === 1
 }
 
-/** A restored store looks like a backup too. If its close was interrupted at the sync, it has all pages already. */
+/**
+ * Whether applying the log would change the main file. A restored store looks like a backup too.
+ * But if its close was interrupted at the sync, its main file already contains all pages of the
+ * log.
+ */
 function wouldChange(readMain: ReadMain, log: Log): boolean {
   const differing = new Set<number>()
   for (const { number, bytes } of log.pages()) {

@@ -4,28 +4,42 @@ import { readSync } from 'node:fs'
 export const HEADER_BYTES = 32
 export const FRAME_HEADER_BYTES = 24
 
-/** With the lowest bit set, checksums read big-endian words. */
+/**
+ * The first four bytes of a `-wal`. If the lowest bit is also set, checksums are computed from
+ * big-endian words.
+ */
 const MAGIC = 0x377f0682
 
-/** A power failure leaves each sector either old or new. Larger sectors end at multiples of this. */
+/**
+ * The smallest sector size. A power failure leaves each sector either old or new, so a write can be
+ * torn only at a multiple of this size.
+ */
 const SECTOR_BYTES = 512
 
 export interface Frame {
-  /** The offset after its last byte. */
+  /** The file offset after the frame's last byte. */
   readonly end: number
-  /** It has the salt of the `-wal`. Otherwise it is from before the last checkpoint, unwritten or destroyed. */
+  /**
+   * Whether the frame has the salt of the `-wal` header. If not, it is from before the last
+   * checkpoint, is not fully written, or is damaged.
+   */
   readonly isCurrent: boolean
-  /** It is current, and its checksum follows from the one that is stored in the frame before it. */
+  /**
+   * Whether the frame is current, and its checksum follows from the one stored in the previous
+   * frame.
+   */
   readonly isValid: boolean
   /**
-   * It was written right after the frame before it. It is valid, or would be without a tear of its own fields, or
-   * without damage to that frame's checksum.
+   * Whether the frame was written right after the previous one. That is so if it is valid, or is
+   * invalid only because its own `Fields` are torn or the previous frame's checksum is damaged.
    */
   readonly continues: boolean
   readonly page: number
-  /** Whether it ends a transaction. It is also true if that cannot be ruled out. */
+  /** Whether the frame ends a transaction. Also true if that cannot be ruled out. */
   readonly isCommit: boolean
-  /** A tear may have left `page` and `isCommit` as they were in an earlier frame. */
+  /**
+   * Whether `page` and `isCommit` may be left over from an older frame, because of a torn write.
+   */
   readonly mayBeOld: boolean
 }
 
@@ -51,7 +65,10 @@ export function* readFrames(fd: number, validHeader: Buffer): Generator<Frame> {
   const frame = viewOf(Buffer.alloc(FRAME_HEADER_BYTES + header.getUint32(8)))
   const bytes = frame.byteLength
   let previous = checksumAt(header, 24)
-  /** The checksum that the frame before should have, if it is current and has another one. */
+  /**
+   * The computed checksum of the previous frame, if that frame is current but stores another
+   * checksum.
+   */
   let expected: Checksum | undefined
   let lastSize: number | undefined
   for (let at = HEADER_BYTES; readSync(fd, frame, { position: at }) === bytes; at += bytes) {
@@ -63,8 +80,8 @@ export function* readFrames(fd: number, validHeader: Buffer): Generator<Frame> {
     const mayBeOld = !isValid && isSplitAt(at)
     const recovered =
       !isValid && (isCurrent || mayBeOld) ? recoverFields(frame, previous, isLittle) : undefined
-    // The checksum is weak. So it overrules the commit field only where a tear explains that, or if it gives exactly
-    // the expected values.
+    // The checksum is weak. So the recovered fields overrule the stored `size` only if a torn write
+    // explains the difference, or if they match this frame's page and the last commit's size.
     const hasTornFields = mayBeOld && recovered?.size === 0
     const wasCommit = recovered?.page === page && recovered.size === lastSize
     const isCommit = size === 0 ? wasCommit : !hasTornFields
@@ -78,7 +95,10 @@ export function* readFrames(fd: number, validHeader: Buffer): Generator<Frame> {
   }
 }
 
-/** Whether a frame's fields and its checksum lie in different sectors, so that a tear can leave only the fields old. */
+/**
+ * Whether a frame's fields and its checksum lie in different sectors, so that a tear can leave only
+ * the fields old.
+ */
 function isSplitAt(offset: number): boolean {
   return (offset % SECTOR_BYTES) + 16 >= SECTOR_BYTES
 }
@@ -103,8 +123,8 @@ function add(
 }
 
 /**
- * The fields with which the frame would pass its checksum, found by undoing `checksumOf`. If its page or one of the
- * two checksums has changed too, they are arbitrary.
+ * Returns the fields with which the frame would pass its checksum, by reversing `checksumOf`. The
+ * result is arbitrary if the page data, the frame's checksum or `previous` has changed too.
  */
 function recoverFields(frame: DataView, previous: Checksum, isLittle: boolean): Fields {
   let [first, second] = checksumAt(frame, 16)

@@ -1,10 +1,12 @@
 /**
- * Checks a `-wal` before SQLite opens it. SQLite takes the first invalid byte for the end of the log, and drops
- * all later commits without an error.
+ * Checks a `-wal` before SQLite opens it. SQLite treats the first invalid byte as the end of the
+ * log, and drops all later commits without an error.
  *
- * A crash can tear only the last transaction, because each is synced before the next begins. So an invalid frame
- * is damage if another transaction follows its own. Where a tear and damage look alike, it counts as damage. The
- * exception is a log whose invalid part may be one transaction, because every power failure can leave that.
+ * A crash can tear (partly write) only the last transaction, because each is synced before the next
+ * begins. So an invalid frame is damage if it is followed by a later transaction. If a tear and
+ * damage look alike, the log counts as damaged. The exception is a log whose invalid part may be a
+ * single transaction, because any power failure can leave such a log. `checkFrames` describes a
+ * limit of that exception.
  */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs'
 import Database from 'better-sqlite3'
@@ -19,7 +21,10 @@ import {
   type Frame,
 } from './wal-frames.ts'
 
-/** An operator replaces the `-wal` with this to declare that the main file has all marks. SQLite ignores it. */
+/**
+ * An operator overwrites the `-wal` with this text to declare that the main file contains all
+ * marks. SQLite ignores such a `-wal`.
+ */
 export const COMPLETE = 'complete'
 
 export type Wal =
@@ -35,7 +40,10 @@ export function walOf(path: string): string {
   return `${path}-wal`
 }
 
-/** Checks the `-wal` of the store at `path`, and changes no file. Throws SQLite's error if the store is in use. */
+/**
+ * Checks the `-wal` of the store at `path`, and changes no file. Throws SQLite's error if the store
+ * is in use.
+ */
 export function inspectWal(path: string): Wal {
   const wal = readWal(path)
   // Another process may have opened the store, and written to it, while we read.
@@ -45,7 +53,7 @@ export function inspectWal(path: string): Wal {
 const EMPTY: Wal = { kind: 'empty' }
 const USABLE: Wal = { kind: 'usable' }
 
-/** It may be larger than the memory, so it is read in parts. */
+/** Reads the `-wal` in parts, because it may not fit in memory. */
 function readWal(path: string): Wal {
   if (!existsSync(walOf(path))) return EMPTY
   checkNotInUse(path)
@@ -65,8 +73,11 @@ function readWal(path: string): Wal {
 }
 
 /**
- * The files of a store in use change, and reading its main file would release the lock if this process holds it.
- * A read-only connection cannot take the exclusive lock, so it fails before it touches the `-wal`.
+ * Throws SQLite's error if the store is in use. Its files could then change while they are read.
+ * And if this process holds the lock, reading the main file would release it.
+ *
+ * The connection is read-only. It cannot take the exclusive lock, so it fails before it touches the
+ * `-wal`.
  */
 function checkNotInUse(path: string): void {
   const db = retain(new Database(path, { readonly: true, timeout: 0 }))
@@ -88,19 +99,25 @@ function hasOnlyZeros(fd: number): boolean {
 }
 
 /**
- * `intactBytes` is where the last transaction that SQLite would apply ends. The frames after it show a second
- * transaction in one of two ways:
+ * Returns in `intactBytes` the end of the last transaction that SQLite would apply. The log is
+ * damaged if the frames after that point show a second transaction, in one of two ways:
  *
- * - A frame continues the checksum of a commit.
- * - There is a gap, a frame that is not current, and current frames follow it. Either a commit stands right before
- *   the gap, or a page occurs on both sides of it. A transaction writes each page once.
+ * - A frame continues the checksum of a commit frame.
+ * - Current frames follow a gap, which is a frame that is not current. In addition, either a commit
+ *   frame comes right before the gap, or the same page occurs on both sides of it.
  *
- * The frames of commits that have failed show neither: they continue no later commit, and leave no gap.
+ * The frames of a failed commit show neither: they continue no later commit, and leave no gap.
+ *
+ * A repeated page is evidence of a second transaction, but not proof. A transaction that outgrows
+ * SQLite's page cache spills pages to the `-wal` early. If it changes such a page again, SQLite
+ * overwrites that frame in place, but always appends the commit frame (`walFrames` in wal.c). So
+ * the page of the commit frame can occur twice, and a tear between the two frames can then be
+ * mistaken for damage.
  */
 function checkFrames(frames: Iterable<Frame>): { isDamaged: boolean; intactBytes: number } {
   let intactBytes = 0
   let hasEnded = false
-  /** The frame before, unless SQLite would apply it. */
+  /** The previous frame. Undefined if it is a commit that SQLite would apply. */
   let previous: Frame | undefined
   let gap: { readonly followsCommit: boolean } | undefined
   const pagesBeforeGap = new Set<number>()

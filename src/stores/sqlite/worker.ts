@@ -114,11 +114,16 @@ export type FromThread =
       OpenedFile,
       'created' | 'earlier' | 'warning'
     >)
-  /** With a `cause`, the file may be intact, and the thread waits for another attempt. */
+  /**
+   * The store did not open. If `cause` is set, the file may be intact, and the thread waits for
+   * another attempt.
+   */
   | { readonly kind: 'refused'; readonly why: string; readonly cause?: 'disk' | 'lock' }
   | { readonly kind: 'response'; readonly response: Responses[keyof Responses] }
   | { readonly kind: 'failed'; readonly why: string }
-  /** A backup has ended. `why` is set if it failed. Responses to later requests may arrive first. */
+  /**
+   * A backup has ended. `why` is set if it failed. Responses to later requests may arrive first.
+   */
   | { readonly kind: 'backedUp'; readonly why: string | undefined }
   /** A checkpoint failed. No call is affected, and it is tried again later. */
   | { readonly kind: 'checkpointFailed'; readonly why: string }
@@ -130,8 +135,8 @@ export interface StoreFile {
 }
 
 /**
- * A checkpoint is due after this many rows. Each row writes a few pages of 4 KiB at the most, so the
- * `-wal` stays small.
+ * A checkpoint is due after this many rows. Each row writes a few pages of 4 KiB at the most, so
+ * the `-wal` stays small.
  */
 const CHECKPOINT_AFTER = 1000
 
@@ -144,7 +149,7 @@ class Marks {
   readonly #db: Database
   readonly #sql: ReturnType<typeof prepare>
   readonly #files: FileWatch
-  /** Earlier runs may have left writes behind. */
+  /** Whether earlier runs may have left writes in flight. */
   #hasLeftBehind: boolean
   #scopes: number
   #floors: Floors
@@ -162,7 +167,7 @@ class Marks {
   }
 
   handle({ method, payload }: Call): Responses[keyof Responses] {
-    // This cannot wait for `close`, which does not run at a sudden exit.
+    // Repair `run.complete` here, because `close` does not run at a sudden exit.
     this.#isComplete ||= trySetComplete(this.#db)
     switch (method) {
       case 'commit':
@@ -232,7 +237,10 @@ class Marks {
     return deleted
   }
 
-  /** One transaction, with one fsync. If nothing changes, nothing is written. */
+  /**
+   * Applies the changes in one transaction, with one fsync. If they modify no row, nothing is
+   * written, except that an empty commit writes the stamp.
+   */
   #commit(changes: Changes): readonly RaisedTuple[] {
     const scopes = this.#scopes
     this.#sql.begin.run()
@@ -275,7 +283,7 @@ class Marks {
       this.#sql.deleteAllPresences.run()
       this.#sql.recordStop.run()
     }
-    // An empty commit tests the disk, so it writes too.
+    // An empty commit writes the stamp too, because it serves to test the disk.
     if (rows === 0 || this.#sql.changedRows.get() !== changedRows) this.#sql.stamp.run()
     return raised
   }
@@ -311,7 +319,7 @@ class Marks {
       }
       const { generation, number } = splitToken(token)
       const now = Date.now()
-      // The floor already counted as the mark, so a raise to it has no raiser.
+      // The floor of a resume already counted as the mark, so a raise to it records no `raised_by`.
       const raiser = token === from ? null : (by ?? null)
       this.#sql.rise.run(scope, generation, number, now, presence, spentBy ?? null, raiser)
       if (stored === undefined) this.#scopes += 1
@@ -334,7 +342,7 @@ class Marks {
     this.#sql.putLease.run({ ...lease, ...splitToken(lease.token), sealed: lease.sealed ? 1 : 0 })
   }
 
-  /** Whether an earlier run may have left writes behind that are older than `token`. */
+  /** Whether an earlier run may have left writes in flight that are older than `token`. */
   #isLeftBehind(scope: string, token: Token): boolean {
     const oldest = this.#sql.leftBehind.get(scope)
     return oldest !== undefined && joinToken(...oldest) < token
@@ -499,8 +507,8 @@ function messageOf(error: unknown): string {
 }
 
 /**
- * A backup leaves this much disk space free. On a full disk, new owners would be refused and history would be
- * deleted.
+ * A backup leaves this much disk space free. On a full disk, new owners would be refused and
+ * history would be deleted.
  */
 const SPARE_BYTES = 64 * 1024 * 1024
 
@@ -554,7 +562,7 @@ async function run(port: MessagePort, { path, create }: StoreFile): Promise<void
   reserveWal(opened.path)
 }
 
-/** The next message names the file to open. `undefined` ends the thread. */
+/** Waits for a message that specifies the file to open. The message `undefined` ends the thread. */
 export function waitForFile(port: MessagePort): void {
   port.once('message', (file: StoreFile | undefined) => {
     if (file !== undefined) void run(port, file)

@@ -5,8 +5,8 @@ import { digits, tokenIn, type Keys } from '../../etcd/records.ts'
 import { getAll, put, rowsBelow } from '../../etcd/txn.ts'
 
 /**
- * The folder `imported/`, kept in memory so that a wrong seal costs no request. Only a migration of a merged SQLite
- * store adds to it.
+ * Caches the etcd keys under `imported/`, so that checking a wrong seal needs no request. Only the
+ * migration of a merged SQLite store adds keys there.
  */
 export class ImportedKeys {
   readonly #send: Send

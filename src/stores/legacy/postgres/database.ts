@@ -1,7 +1,7 @@
 /**
- * Finds the legacy database: the one that the second build of 0.1.0 opened with the same settings. That
- * build ignored `dbname`, `hostaddr` and `service`, and let the URL's host and port win over the parameters.
- * This file reproduces its parsing, bugs included.
+ * Finds the legacy database: the one that the second build of 0.1.0 opened with the same settings.
+ * That build ignored `dbname`, `hostaddr` and `service`, and let the URL's host and port win over
+ * the parameters. This file reproduces its parsing, bugs included.
  */
 import type pg from 'pg'
 import { parse } from 'pg-connection-string'
@@ -29,11 +29,16 @@ import { readValue } from '../../secret.ts'
 export interface LegacyDatabase {
   readonly endpoints: readonly Endpoint[]
   readonly isOnOtherServer: boolean
-  /** The release used the same `sslmode`, so TLS that fails now failed then. */
+  /**
+   * Whether the old build used the same `sslmode`. If so, a TLS failure would have affected that
+   * build too.
+   */
   readonly hasSameSslMode: boolean
 }
 
-/** Undefined if the release opened `current` too, or could not read the settings at all. */
+/**
+ * Returns undefined if the old build also opened `current`, or could not read the settings at all.
+ */
 export async function findLegacyDatabase(
   settings: PostgresSettings,
   current: readonly Endpoint[],
@@ -41,7 +46,8 @@ export async function findLegacyDatabase(
   const url = settings.secret === undefined ? settings.url : await readSecretUrl(settings.secret)
   const reading = readAsReleased(url ?? 'postgres://')
   if (reading === undefined) return undefined
-  // The protection stays as it is configured now, because the password is sent.
+  // Keep the current TLS settings instead of the old build's `sslmode`, because the login sends the
+  // password.
   const { sslmode, ...location } = reading
   const endpoints = await readEndpoints(settings, { ...location, service: '', hostaddr: '' })
   if (formatDatabase(endpoints) === formatDatabase(current)) return undefined
@@ -78,7 +84,7 @@ function readAsReleased(url: string): ConnectionParameters | undefined {
       const [, host = '', port = ports[i] ?? ports[0]] = HOST_AND_PORT.exec(each) ?? []
       return { host: decodeURIComponent(host) || PGHOST?.split(',')[i], port: port || PGPORT }
     })
-    // The release never connected to such a host.
+    // The old build never connected to a host that contains a login.
     if (servers.every(({ host = '' }) => hostHasLogin(host))) return undefined
     return {
       host: servers.map(({ host }) => host).join(),
@@ -88,12 +94,16 @@ function readAsReleased(url: string): ConnectionParameters | undefined {
       ...(given['sslmode'] && { sslmode: given['sslmode'] }),
     }
   } catch {
-    // Such as a URL with a user and no path. The release never connected.
+    // The old build could not parse this URL either, so it never connected. An example is a URL
+    // with a user and no path.
     return undefined
   }
 }
 
-/** SQLSTATEs: no such role or no rule in pg_hba.conf, wrong password, no privilege, closed to connections. */
+/**
+ * SQLSTATEs: no such role or no rule in pg_hba.conf, wrong password, no privilege, closed to
+ * connections.
+ */
 const DENIED = ['28000', '28P01', '42501', '55000']
 const NO_DATABASE = '3D000'
 const NO_SERVER = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'ENOENT', 'EADDRNOTAVAIL']
@@ -101,10 +111,13 @@ const NO_SERVER = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'ENOENT', 'EADDRNOT
 export type LegacyState =
   | { readonly state: 'found'; readonly client: pg.Client }
   | { readonly state: 'absent' }
-  /** The release could not use it now either. */
+  /** The old build could not use the database at present either. */
   | { readonly state: 'inaccessible'; readonly reason: string }
 
-/** Looks for a fence there. Rejects if that cannot be decided now, such as after a time-out. */
+/**
+ * Connects to the legacy database, and looks for a fence in it. Rejects if the result is unknown,
+ * for example after a timeout.
+ */
 export async function openLegacyDatabase(
   { endpoints, isOnOtherServer, hasSameSslMode }: LegacyDatabase,
   schema: string,
@@ -133,7 +146,10 @@ export async function openLegacyDatabase(
   }
 }
 
-/** Asks the catalog, because PgBouncer lets a client wait when the server rejects the database. */
+/**
+ * Whether the endpoint's user may connect to its database. Queries the catalog, because PgBouncer
+ * keeps a client waiting when the server rejects the database.
+ */
 async function mayConnect(client: pg.Client, endpoint: Endpoint | undefined): Promise<boolean> {
   const rows = await query(
     client,

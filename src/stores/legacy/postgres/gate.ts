@@ -38,14 +38,15 @@ const OPT_OUT =
  * A database that only later releases have used may belong to another fence. It is not merged, and
  * the gate stays closed.
  *
- * The gate reads the settings before any connection does, so it also warns of parameters that have no effect.
+ * The gate reads the settings before any connection does, so it also warns of parameters that have
+ * no effect.
  */
 export class UpgradeGate {
   readonly #settings: PostgresSettings
   readonly #warn: StoreEvents['warned']
   #isOpen = false
   #check: { readonly done: Promise<void>; readonly abort: AbortController } | undefined
-  /** What the check in progress waits for. */
+  /** Why the check in progress cannot finish yet. */
   #obstacle: StoreError | undefined
   readonly #waiting = new Set<(error: StoreError) => void>()
   #recheck: NodeJS.Timeout | undefined
@@ -61,7 +62,9 @@ export class UpgradeGate {
     return this.#isOpen
   }
 
-  /** Resolves when the store may be used. Rejects with a `StoreError` that says why it may not yet. */
+  /**
+   * Resolves when the store may be used. Rejects with a `StoreError` that says why it may not yet.
+   */
   async wait(): Promise<void> {
     if (this.#isStopped) throw new StoreError('the store is closed')
     if (this.#obstacle !== undefined) throw this.#obstacle
@@ -110,13 +113,17 @@ export class UpgradeGate {
   }
 
   #scheduleRecheck(): void {
-    // If it fails after it has found a fence, the gate is closed, and the next caller gets the error.
+    // A recheck that finds a fence closes the gate. If it then fails, the next caller of `wait`
+    // checks again and gets the error.
     const recheck = () => void this.#start().catch(() => undefined)
     this.#recheck = setTimeout(recheck, this.#recheckMs).unref()
     this.#recheckMs = Math.min(2 * this.#recheckMs, MAX_RECHECK_MS)
   }
 
-  /** Returns false if no fence was found, so that one may still appear. */
+  /**
+   * Merges the fence of the legacy database, if it has one. Returns false if no fence was found, in
+   * which case the caller checks again later.
+   */
   async #import(
     legacy: LegacyDatabase,
     endpoints: readonly Endpoint[],
@@ -159,7 +166,11 @@ export class UpgradeGate {
     }
   }
 
-  /** As among replicas, a session is over when it has ended, or has been silent for the time it declared. */
+  /**
+   * Waits until no session uses the legacy database, and then retires its schema. As among
+   * replicas, a session stops counting when it ends, or has been silent for the time that it
+   * declared.
+   */
   async #retireWhenUnused(
     merge: Merge,
     from: string,
@@ -191,12 +202,14 @@ export class UpgradeGate {
   }
 }
 
-/** It is short, because `status` cuts off a long error. */
+/** The message is short, because `status` truncates long errors. */
 function describeOtherFence(from: string): string {
   return `these settings are ambiguous: 0.1.0 read them as the database ${from}, which later releases use. If its marks belong to this fence, put that database in the URL's path. Otherwise put the intended one there. Remove what overrides the URL, such as ?dbname=`
 }
 
-/** Gives each query a time limit, so that a lost connection cannot keep the gate closed for ever. */
+/**
+ * Gives each query a time limit, so that a lost connection cannot keep the gate closed for ever.
+ */
 function limited(endpoints: readonly Endpoint[]): Endpoint[] {
   return endpoints.map((each) => ({
     ...each,

@@ -8,7 +8,10 @@ import { recordOf } from './merge.ts'
 
 const READ_MS = 5_000
 
-/** The table `imported_seals`, kept in memory so that a wrong seal costs no query. Merges and migrations add to it. */
+/**
+ * Caches the table `imported_seals`, so that checking a wrong seal needs no query. Merges and
+ * migrations add rows to that table.
+ */
 export class ImportedSeals {
   readonly #connection: Connection
   readonly #schema: string
@@ -25,7 +28,10 @@ export class ImportedSeals {
     return row?.token === String(token) ? row.key : undefined
   }
 
-  /** Counts as a merge, so that running replicas read the table at their next `refresh`. */
+  /**
+   * Stores the keys. Also records a merge, so that running replicas read the table at their next
+   * `refresh`.
+   */
   async add(keys: readonly ImportedKey[]): Promise<void> {
     const s = this.#schema
     await this.#connection.installAdditions()
@@ -44,13 +50,19 @@ export class ImportedSeals {
     )
   }
 
-  /** Like `refresh`, for a store that may have been restored. It may then have other seals after as many merges. */
+  /**
+   * Like `refresh`, but ignores the cached number of merges. A restored store may have the same
+   * number of merges, but different seals.
+   */
   reload(limitMs: number): Promise<void> {
     this.#merges = undefined
     return this.refresh(limitMs)
   }
 
-  /** Costs one small query within `limitMs`, unless there was a merge. Rejects with a `StoreError`. */
+  /**
+   * Reads the table again if the number of merges has changed. Counting them takes one small query,
+   * with the timeout `limitMs`. Rejects with a `StoreError`.
+   */
   async refresh(limitMs: number): Promise<void> {
     const s = this.#schema
     const { length: merges } = await this.#connection.query(
@@ -67,7 +79,10 @@ export class ImportedSeals {
   }
 }
 
-/** Counts as a merge, because replicas of earlier releases read the table again only after one. */
+/**
+ * Also records a merge, because replicas of earlier releases read the table again only after a
+ * merge.
+ */
 export async function deleteImportedSeals(client: pg.Client, schema: string): Promise<void> {
   if (!(await hasTable(client, schema, 'imported_seals'))) return
   const s = pg.escapeIdentifier(schema)

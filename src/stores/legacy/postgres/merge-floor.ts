@@ -16,8 +16,10 @@ export async function hasLostIssueFloor(source: pg.Client, schema: string): Prom
 }
 
 /**
- * Prepares the copy of the marks in `json`, in its transaction, which has locked `fence`. Records each grant that may
- * lose against another kind of mark. Returns the SQL condition for those rows `r` that the target cannot have pruned.
+ * Prepares to copy the marks in `json`. Must run in the transaction of the copy, after it has
+ * locked `fence`. If only one of a scope's two marks is a grant, records that one as the last
+ * grant, because the other may win. Returns a SQL condition that selects the rows `r` that the
+ * target cannot have pruned.
  */
 export async function prepareCopy(
   target: pg.Client,
@@ -28,7 +30,8 @@ export async function prepareCopy(
   const s = pg.escapeIdentifier(schema)
   const [ours, theirs] = [isGrantSql('m.raised_by'), isGrantSql('r.raised_by')]
   const rows = `json_populate_recordset(NULL::${s}.marks, $1)`
-  // Locks all scopes in one pass, in the order of a commit. Locking the new ones later could deadlock.
+  // Locks all scopes in one pass, in the order of a commit. Locking the new ones later could
+  // deadlock.
   const added = await query<{ scope: string }>(
     target,
     `INSERT INTO ${s}.marks AS m SELECT * FROM ${rows} ORDER BY scope COLLATE "C"
@@ -48,8 +51,8 @@ export async function prepareCopy(
 }
 
 /**
- * Copies the last grants and the issue floor, after the marks. Where the source may have pruned a higher mark
- * than the target has, the target's mark rises above the floor.
+ * Copies the last grants and the issue floor. Call it after the marks are copied. If the source may
+ * have pruned a higher mark than the target's, the target's mark is raised above the floor.
  */
 export async function copyIssueFloor(
   source: pg.Client,

@@ -1,7 +1,7 @@
 /**
- * Moves a fence from one database into another, which may be in use. The source is retired first, and
- * keeps its rows. The target records the merge last. Every step can be repeated, also by several
- * replicas at once. Rows travel as JSON, so the source may have any version of the schema.
+ * Moves a fence from one database into another, which may be in use. The source is retired first,
+ * and keeps its rows. The target records the merge last. Every step can be repeated, also by
+ * several replicas at once. Rows travel as JSON, so the source may have any version of the schema.
  */
 import { randomInt } from 'node:crypto'
 import pg from 'pg'
@@ -29,7 +29,10 @@ export interface OpenSession {
   readonly about: string
 }
 
-/** The target records a merge as a session that has ended and never expires. That needs no new table. */
+/**
+ * The name of the session that records a merge in the target. The session has ended and never
+ * expires. Using a session avoids a new table.
+ */
 export const recordOf = (source: string) => `merge of ${source}`
 
 export async function isMerged(
@@ -57,7 +60,10 @@ export class Merge {
     this.#sourceName = sourceName
   }
 
-  /** Two addresses may lead to one database. Only then do their advisory locks conflict. */
+  /**
+   * Whether the source and the target are one database under two addresses. Their advisory locks
+   * conflict only in that case.
+   */
   isSameDatabase(): Promise<boolean> {
     const lock = [randomInt(2 ** 47)]
     return transaction(this.#target, async () => {
@@ -68,9 +74,10 @@ export class Merge {
   }
 
   /**
-   * Whether the source has sessions, open or ended, and none is of the release that misread the
-   * settings. Only that release lacks `FLOOR_TAG`. The records of merges and resumes do not count.
-   * False for a retired source, because its merge has begun and must be finished.
+   * Whether the source has sessions, open or ended, and none belongs to the build that misread the
+   * settings (database.ts). Only the sessions of that build lack `FLOOR_TAG`. The records of merges
+   * and resumes do not count. False for a retired source, because its merge has begun and must be
+   * finished.
    */
   async hasOnlyLaterSessions(): Promise<boolean> {
     const s = this.#quoted
@@ -95,15 +102,17 @@ export class Merge {
   }
 
   /**
-   * Closes the source, unless its sessions differ from `expected`. The version stops new connections, and
-   * `halted` stops open ones. If it was halted already, that reason is kept on a second line.
+   * Closes the source to replicas. Returns false, and changes nothing, if its sessions differ from
+   * `expected`. `RETIRED_VERSION` stops new connections, and `halted` stops open ones. If the
+   * source was already halted, the earlier reason is kept on a second line.
    */
   retire(expected: readonly OpenSession[], targetName: string): Promise<boolean> {
     const [source, s] = [this.#source, this.#quoted]
     return transaction(source, async () => {
       await query(source, `LOCK TABLE ${s}.fence IN EXCLUSIVE MODE`)
       if (JSON.stringify(await this.openSessions()) !== JSON.stringify(expected)) return false
-      // The new version would hide this loss. The halt is copied to the target.
+      // `RETIRED_VERSION` would hide the loss of the issue floor, so record the loss as a halt.
+      // `finish` copies that halt to the target.
       if (await hasLostIssueFloor(source, this.#schema))
         await query(source, `UPDATE ${s}.fence SET halted = coalesce(halted, 'a table was lost')`)
       await query(
@@ -115,7 +124,10 @@ export class Merge {
     })
   }
 
-  /** The higher mark wins. A token is spent if either side has spent it. Returns the number of marks. */
+  /**
+   * Copies the marks and the issue floor. The higher mark wins, and a token is spent if either side
+   * has spent it. Returns the number of marks in the source.
+   */
   async copyMarks(): Promise<number> {
     const [target, s] = [this.#target, this.#quoted]
     let count = 0
@@ -130,7 +142,8 @@ export class Merge {
       // Locks the marks in the same order as a commit does.
       await transaction(target, async () => {
         await query(target, `LOCK TABLE ${s}.fence IN ROW SHARE MODE`)
-        // Another replica was faster, and a reset may have lowered a mark since.
+        // Do not copy if another replica has finished the merge: a reset may have lowered a mark
+        // since.
         if (await isMerged(target, this.#schema, this.#sourceName)) return
         const isUnpruned = await prepareCopy(target, this.#schema, jsonArray(rows))
         await query(
@@ -200,7 +213,10 @@ export class Merge {
     return same.length > 0 ? undefined : old.key
   }
 
-  /** If both sides have leased the same token, the target's holder keeps it. Returns the scopes. */
+  /**
+   * Copies the leases whose token is the target's mark, and returns their scopes. If both sides
+   * have leased the same token, the target's holder keeps it.
+   */
   async #insertLeases(json: string): Promise<string[]> {
     const s = this.#quoted
     const rows = await query<{ scope: string }>(
@@ -217,7 +233,10 @@ export class Merge {
     return rows.map(({ scope }) => scope)
   }
 
-  /** The key counts for these leases only. Otherwise two holders of the same number would both pass. */
+  /**
+   * Stores the source's key for the leases in `scopes` only. If it were valid for all tokens, two
+   * holders of the same token would both pass.
+   */
   async #keepKey(key: Buffer, scopes: readonly string[]): Promise<void> {
     const s = this.#quoted
     await query(

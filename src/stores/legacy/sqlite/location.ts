@@ -1,10 +1,10 @@
 /**
- * Finds the store on a sidecar's volume. The first build of 0.1.0 kept it in the root, and later releases keep it in
- * the folder `fencing-proxy`, so a volume may have both.
+ * Finds the store on a sidecar's volume. The first build of 0.1.0 kept it in the root, and later
+ * releases keep it in the folder `fencing-proxy`, so a volume may have both.
  *
- * The store in the root is merged into the one in the folder while both are locked. Then a symbolic link replaces
- * it, so that a process that still looks there cannot start without marks. After a crash before that step, the
- * next start merges again. Everything here blocks.
+ * The store in the root is merged into the one in the folder while both are locked. Then a symbolic
+ * link replaces it, so that a process that still looks there cannot start without marks. After a
+ * crash before that step, the next start merges again. Everything here blocks.
  */
 import {
   existsSync,
@@ -44,7 +44,10 @@ export interface StoreLocation {
   readonly path: string
   /** The root of its volume, which may hold a store to merge. */
   readonly root?: string
-  /** Whether the data folder is the one below the root, so that the history belongs there too. */
+  /**
+   * Whether the data directory is the folder `fencing-proxy` in the root. If so, a merge also moves
+   * the history there.
+   */
   readonly movesHistory?: boolean
   readonly warning?: string
 }
@@ -52,7 +55,9 @@ export interface StoreLocation {
 /** The store, relative to the root of its volume. */
 const NESTED = join(SUB_PATH, STORE_FILE)
 
-/** Finds the store that the configured `path` stands for. Changes nothing. Throws a `StoreError`. */
+/**
+ * Determines which store to use for the configured `path`. Changes nothing. Throws a `StoreError`.
+ */
 export function locateStore(path: string): StoreLocation {
   const folder = dirname(resolve(path))
   const hasDefaultName = basename(path) === STORE_FILE
@@ -124,14 +129,17 @@ export function openFormer({ path, root }: StoreLocation): OpenedFile | undefine
   } catch (error) {
     if (error instanceof StoreFileError && error.problem === 'foreign') return undefined
     const cause = openErrorOf(error, former)
-    // It must not stay a `StoreFileError`, or a restore would replace the intact store at `path`.
+    // Do not throw a `StoreFileError`, or a restore would replace the intact store at `path`.
     const message = `an earlier store has to be merged into ${path}, but ${cause.message}`
     if (cause instanceof LockedError) throw new LockedError(message)
     throw cause instanceof DiskError ? new DiskError(message) : new StoreError(message)
   }
 }
 
-/** Moves the history out of the root, unless the folder has one. The main file comes last, so a crash loses nothing. */
+/**
+ * Moves the history out of the root, unless the folder has one. The main file comes last, so a
+ * crash loses nothing.
+ */
 function moveHistory(root: string): void {
   const [from, to] = [join(root, 'history.db'), join(root, SUB_PATH, 'history.db')]
   if (!existsSync(from) || existsSync(to)) return
@@ -140,7 +148,10 @@ function moveHistory(root: string): void {
   }
 }
 
-/** Keeps the merged store under another name. */
+/**
+ * Replaces the merged store in the root with a symbolic link, and keeps its file under another
+ * name.
+ */
 function replaceWithLink(former: string): void {
   const aside = `${former}.merged`
   rmSync(aside, { force: true })
@@ -164,7 +175,7 @@ function withWarning(opened: OpenedFile, warning: string | undefined): OpenedFil
   }
 }
 
-/** A `-wal` alone counts, because it may hold marks. */
+/** A `-wal` without a main file counts as a store, because it may hold marks. */
 function hasStore(path: string): boolean {
   return existsSync(path) || existsSync(`${path}-wal`)
 }

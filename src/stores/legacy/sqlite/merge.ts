@@ -4,11 +4,13 @@ import { joinToken, type Token } from '../../../base/token.ts'
 import { mergeMarks } from '../../sqlite/merge-marks.ts'
 
 /**
- * Adds `source` to `target` in one transaction. Repeating it changes nothing. Both come from `openFile`, so they
- * have the current schema, and `left_behind` has all writes that were in flight.
+ * Adds `source` to `target` in one transaction. Repeating it changes nothing. Both come from
+ * `openFile`, so they have the current schema, and `left_behind` has all writes that were in
+ * flight.
  *
- * The higher mark wins, with its lease. Equal marks keep the target's lease, or none: both stores may have issued
- * that token, and only one holder may use it. Such a token is spent if either store says so.
+ * The higher mark wins, with its lease. Equal marks keep the target's lease, or none: both stores
+ * may have issued that token, and only one holder may use it. Such a token is spent if either store
+ * says so.
  *
  * @returns how many marks were added or raised
  */
@@ -21,7 +23,8 @@ export function mergeStores(target: Database, source: Database): number {
 
   return target.transaction(() => {
     copy('SELECT key FROM sealing_key', COPY_KEY)
-    // These compare with the target's marks before they rise.
+    // These two statements must run before `mergeMarks` raises the target's marks, because they
+    // compare with those marks.
     copy('SELECT scope, generation, number, spent_by FROM marks', SPEND_EQUAL_MARK)
     copy(`SELECT leases.* FROM ${LIVE_LEASES}`, COPY_LEASE)
     if (keyOf(source) !== undefined && keyOf(source) !== keyOf(target)) {
@@ -83,7 +86,10 @@ const COPY_RUN = `
 
 const COPY_KEY = 'INSERT INTO sealing_key SELECT $key WHERE NOT EXISTS (SELECT 1 FROM sealing_key)'
 
-/** Only a merge of two keys creates this table. Earlier releases ignore it, so the schema version stays. */
+/**
+ * This table is created only when two stores with different keys are merged. Earlier releases
+ * ignore it, so the schema version does not change.
+ */
 const CREATE_IMPORTED_KEYS = `
   CREATE TABLE IF NOT EXISTS imported_keys (
     scope TEXT NOT NULL PRIMARY KEY,

@@ -1,6 +1,6 @@
 /**
- * The SQL that upgrades each older format version to the next. The first build of 0.1.0 wrote version 2, and the second
- * wrote version 6. The other versions come from unreleased builds.
+ * The SQL that upgrades each older format version to the next. The first build of 0.1.0 wrote
+ * version 2, and the second wrote version 6. The other versions come from unreleased builds.
  */
 export const MIGRATIONS: Readonly<Record<number, string>> = {
   1: `
@@ -32,7 +32,7 @@ export const MIGRATIONS: Readonly<Record<number, string>> = {
     ) STRICT, WITHOUT ROWID;
     ALTER TABLE run RENAME COLUMN probes TO renewals;
   `,
-  // Version 4 did not record session metadata, so earlier runs get an empty `about`.
+  // Version 4 did not record session metadata, so `about` is NULL for earlier runs.
   4: `
     ALTER TABLE leases ADD COLUMN sealed INTEGER NOT NULL DEFAULT 0;
     ALTER TABLE run ADD COLUMN about TEXT;
@@ -40,7 +40,8 @@ export const MIGRATIONS: Readonly<Record<number, string>> = {
     INSERT INTO earlier_runs (about) SELECT NULL WHERE EXISTS (SELECT 1 FROM left_behind);
     CREATE TABLE sealing_key (key BLOB NOT NULL) STRICT;
   `,
-  // The first programs of version 5 recorded leases as sealed, but had no key and issued bare tokens.
+  // The first builds with version 5 recorded leases as sealed, but had no key and issued unsealed
+  // tokens.
   5: `
     ALTER TABLE marks ADD COLUMN raised_by TEXT;
     UPDATE leases SET sealed = 0 WHERE NOT EXISTS (SELECT 1 FROM sealing_key);
