@@ -18,7 +18,10 @@ export interface Child {
 interface ChildOptions {
   readonly env: NodeJS.ProcessEnv
   readonly watchdog: Watchdog
-  /** The command gets these under the same numbers. A standard stream that is not listed becomes /dev/null. */
+  /**
+   * The descriptors that the command inherits, under the same numbers. A standard stream that is
+   * not listed becomes /dev/null.
+   */
   readonly descriptors: readonly number[]
   readonly isSingleChild: boolean
 }
@@ -28,7 +31,8 @@ export async function startChild(
   [program = '', ...args]: readonly string[],
   { env, watchdog, descriptors, isSingleChild }: ChildOptions,
 ): Promise<Child> {
-  // Node can give a child a process group only with a new session. That has no /dev/tty for password prompts.
+  // Node can give a child its own process group only by starting a new session. A new session has
+  // no /dev/tty for password prompts, so a command in a terminal stays in this process's group.
   const sharesTerminal = [0, 1, 2].some((fd) => isatty(fd)) && isInForeground()
   // The command of a nested run also belongs to the outer one.
   const runIds = `${env['FENCING_RUN_ID'] ?? ''} ${watchdog.runId}`.trim()
@@ -74,18 +78,21 @@ function passSignals(
   }
   for (const signal of STOP_SIGNALS) {
     process.on(signal, () => {
-      // The terminal has sent these to the command too. Many programs skip their cleanup at a second Ctrl-C.
+      // The terminal has already sent a typed signal to the command. Do not repeat it, because many
+      // programs skip their cleanup at a second Ctrl-C.
       const isTyped =
         (signal === 'SIGINT' || signal === 'SIGQUIT') && sharesTerminal && isInForeground()
       if (!isTyped) pass(signal, 'SIGCONT')
     })
   }
-  // These would end a subprocess that does not expect them.
+  // Only the command itself gets these signals, because they would end a subprocess that does not
+  // expect them.
   for (const signal of ['SIGUSR1', 'SIGUSR2'] as const) process.on(signal, () => child.kill(signal))
   if (sharesTerminal) return
   process.on('SIGWINCH', () => pass('SIGWINCH'))
   process.on('SIGTSTP', () => {
-    // The kernel discards SIGTSTP for a group whose parent is in another session.
+    // Send SIGSTOP, because the kernel discards SIGTSTP for a group whose parent is in another
+    // session.
     processes.signal('SIGSTOP')
     process.kill(process.pid, 'SIGSTOP')
     processes.signal('SIGCONT')

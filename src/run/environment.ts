@@ -17,7 +17,8 @@ export function environmentOf(
   const proxied = isHttpProxy
     ? [hostnameOf(url), host?.replace(/:\d+$/, '') ?? hostnameOf(url)]
     : []
-  // The usual lists name only 127.0.0.1, so requests to the local URL would go to the site's proxy.
+  // Adds the local URL's address to a `no_proxy` list. Such lists usually contain only 127.0.0.1,
+  // so requests to the local URL would otherwise go to the site's HTTP proxy.
   const exempt = (list = '') => {
     const entries = [...list.split(/[\s,]+/), hostnameOf(local)].filter(
       (entry) => entry !== '' && !proxied.some((name) => mayCover(entry, name)),

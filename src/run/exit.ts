@@ -11,7 +11,10 @@ export const EXIT = {
   notFound: 127,
 } as const
 
-/** An exit code, or the signal of which `run` dies. A shell ends its loop or script only if the job died of SIGINT. */
+/**
+ * An exit code, or the signal with which `run` kills itself. At Ctrl-C, a shell ends its loop or
+ * script only if the job died of SIGINT.
+ */
 export type ExitStatus = number | 'SIGINT'
 
 export function exitCodeOf(signal: NodeJS.Signals): number {

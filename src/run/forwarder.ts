@@ -16,13 +16,16 @@ import { RESEND_WITHIN_MS, Resend, isTooLongToKeep, saysStopping } from './resen
 import type { RunSettings } from './settings.ts'
 import { connect, createAgent, hasIdleConnection, portOf, reasonOf } from './transport.ts'
 
-/** How long a request without a lease waits for a proxy that this run has never reached. */
+/** With `--token`: how long a request waits for a proxy that this run has never reached. */
 export const CONNECT_WITHIN_MS = 15_000
 
 /** The `Retry-After` of a proxy that is stopping. */
 const RESEND_AFTER_MS = 1_000
 
-/** Adds the tokens to the command's requests, and streams them to the proxy. The API never gets a write twice. */
+/**
+ * Adds the tokens to the command's requests, and streams them to the proxy. The API never gets a
+ * write twice.
+ */
 export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   /** Set while the latest request got no response from the proxy. */
   outage: RunError | undefined
@@ -30,11 +33,17 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   readonly #ownership: Ownership
   readonly #outcomes: Outcomes
   readonly #proxy
-  /** One for each connection of the command, because NTLM and Negotiate authenticate connections. */
+  /**
+   * One agent for each connection of the command, because NTLM and Negotiate authenticate
+   * connections.
+   */
   readonly #agents = new Map<Socket, http.Agent>()
   readonly #resends = new WeakMap<http.IncomingMessage, Resend>()
   #isStopped = false
-  /** Until then, a closed port may mean a wrong URL. Afterwards, it means a restart. */
+  /**
+   * Before the proxy was first reached, a closed port may mean a wrong URL. Afterwards, it means a
+   * restart.
+   */
   #hasReachedProxy = false
 
   constructor(settings: RunSettings, ownership: Ownership, outcomes: Outcomes) {
@@ -69,7 +78,9 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     if (!req.socket.destroyed) await this.#send(req, to, head)
   }
 
-  /** Resets connections, so that no truncated response looks complete. Refuses all later requests. */
+  /**
+   * Resets connections, so that no truncated response looks complete. Refuses all later requests.
+   */
   stop(): void {
     this.#isStopped = true
     for (const socket of this.#agents.keys()) drop(socket)
@@ -97,17 +108,22 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
         this.#fail(to, this.outage?.message ?? this.#describeOutage('no connection'))
       return
     }
-    // A pipelined request may have freed its connection meanwhile, and the agent would prefer that one.
+    // A pipelined request may have freed its connection meanwhile. The agent would reuse that
+    // connection, and ignore the new socket.
     if (hasIdleConnection(agent)) socket?.destroy()
     // http-proxy takes `ssl` as the base of its request options, with or without TLS.
     const options = { agent, ssl: { maxHeaderSize: MAX_HEADER_BYTES, socket } }
-    // `copyHead` sets the headers. If http-proxy saw `Expect`, it would send them without a `proxyReq` event.
+    // `copyHead` sets the headers. If http-proxy saw `Expect`, it would send them without a
+    // `proxyReq` event.
     req.headers = head === undefined ? {} : { connection: 'Upgrade', upgrade: 'websocket' }
     if (to instanceof http.ServerResponse) this.#proxy.web(req, to, options)
     else this.#proxy.ws(req, to, head, options)
   }
 
-  /** Waits for a proxy that is restarting. Nothing of the request has been sent, so this repeats no write. */
+  /**
+   * Connects to the proxy, and waits if it is restarting. The request has not been sent yet, so
+   * retrying cannot repeat a write.
+   */
   async #connect(client: Socket): Promise<Socket | undefined> {
     const waiting = new AbortController()
     const giveUp = () => waiting.abort()
@@ -152,7 +168,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     this.#prepare(outgoing, req, res)
     copyTrailers(req, outgoing)
     if (outgoing.hasHeader('expect')) {
-      // Node writes such a head in the socket's default encoding.
+      // Node writes a head with `Expect` in the socket's default encoding.
       outgoing.socket?.setDefaultEncoding('latin1')
       outgoing.once('continue', () => res.writeContinue()).flushHeaders()
     }
@@ -162,7 +178,8 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     outgoing.once('close', discardBody)
     outgoing.once('response', (response) => {
       if (resend.follows(response)) {
-        // If the pipe was waiting for `drain`, `unpipe` lets the body flow on, beyond what can be kept.
+        // Pause explicitly. If the pipe was waiting for `drain`, `unpipe` resumes the body, which
+        // could then exceed what `Resend` keeps.
         req.unpipe().pause()
         outgoing.off('close', discardBody).destroy()
         void this.#sendAgain(req, res, response)
@@ -187,14 +204,19 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     res: http.ServerResponse,
     refusal: http.IncomingMessage,
   ): Promise<void> {
-    // http-proxy adds listeners to both for each attempt.
+    // http-proxy adds listeners to `req` and `res` for each attempt.
     for (const emitter of [req, res]) emitter.setMaxListeners(0)
-    // Some gateways close every connection. So that sign counts only if an attempt in vain would read more of the body.
+    // A probe's `closing` is a weak sign of a stop, because some gateways close every connection.
+    // So wait on it only if the refusal lacked `Fencing-Stopping`, and a failed attempt would read
+    // more of the body.
     await this.#awaitRestart(req, !saysStopping(refusal) && !req.complete)
     if (!req.socket.destroyed) await this.#send(req, res)
   }
 
-  /** Waits until a proxy that is stopping has gone, and behind a gateway, until the next one responds. */
+  /**
+   * Waits until a stopping proxy has exited. Behind a gateway, also waits until its successor
+   * responds.
+   */
   async #awaitRestart(req: http.IncomingMessage, waitsWhileClosing = false): Promise<void> {
     this.outage = new RunError(EXIT.unreachable, `${this.#settings.url.origin} is stopping`)
     this.#outcomes.sayOnce('outage', `waiting for the proxy. ${this.outage.message}`)
@@ -217,7 +239,10 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     })
   }
 
-  /** Completes the head of a request, and responds if the proxy does not. */
+  /**
+   * Completes the head of a request. If the request fails without a response, sends the command a
+   * 502.
+   */
   #prepare(
     outgoing: http.ClientRequest,
     req: http.IncomingMessage,
@@ -234,7 +259,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     })
   }
 
-  /** For a response that the command gets. */
+  /** Monitors a response that is passed on to the command. */
   #watch(req: http.IncomingMessage, response: http.IncomingMessage): void {
     const { socket } = req
     this.outage = undefined
@@ -255,13 +280,16 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   async #checkResult(req: http.IncomingMessage, response: http.IncomingMessage): Promise<void> {
     const loss = await this.#outcomes.check(req, response)
     if (loss === undefined) return
-    // `stop` spares this connection, so that the command can read why.
+    // Keep `stop` from resetting this connection, so that the command can read the refusal.
     this.#agents.delete(req.socket)
     this.emit('overtaken', loss)
   }
 }
 
-/** Node does not notice a disconnect behind a body that it has not read. */
+/**
+ * Destroys the socket if the client has closed its end. Node does not notice a disconnect while a
+ * body is still unread.
+ */
 function closeIfGone(client: Socket): void {
   if (findPeer(client) === undefined && hasSocketTables()) client.destroy()
 }

@@ -13,13 +13,16 @@ import type { Outcomes } from './outcomes.ts'
 import type { RunSettings } from './settings.ts'
 import { hostnameOf, portOf } from './transport.ts'
 
-/** The run before this one frees a fixed port when it exits, which is just after it has released the lease. */
+/**
+ * How long to wait for a fixed port that is in use. The previous run frees the port when it exits,
+ * which is just after it has released the lease.
+ */
 const BIND_WITHIN_MS = 5_000
 const BIND_RETRY_MS = 100
 
 /**
- * Listens until the process ends, and hands requests for the proxy to `forwarder`. `admits` is asked once for each
- * connection. `signal` ends the wait for a busy port.
+ * Listens until the process ends, and hands requests for the proxy to `forwarder`. `admits` is
+ * asked once for each connection. `signal` ends the wait for a busy port.
  */
 export async function listen(
   forwarder: Forwarder,
@@ -28,7 +31,7 @@ export async function listen(
   admits: (socket: Socket) => boolean,
   signal: AbortSignal,
 ): Promise<URL> {
-  // Timeouts and limits are the proxy's business.
+  // Leave timeouts and limits to the proxy.
   const server = http.createServer({
     IncomingMessage: LocalRequest,
     requestTimeout: 0,
@@ -39,7 +42,8 @@ export async function listen(
   const admitted = new WeakSet<Socket>()
   server.unref().on('connection', (socket) => {
     if (admits(socket)) admitted.add(socket)
-    // Node calls this after the last response. A client that is still sending would get a reset instead of it.
+    // Node calls `destroySoon` after the last response. Only half-close the socket, or a client
+    // that is still sending would get a reset instead of that response.
     socket.destroySoon = () => socket.end()
   })
   const authorities = [local.host, url.host, host ?? url.host]
@@ -56,7 +60,8 @@ export async function listen(
       const detail = 'A token cannot be added inside a tunnel. Send the request to FENCING_URL.'
       refuseAndSay(405, 'a CONNECT request', detail)
     } else if (absolute !== undefined && !isAmong(absolute.authority, authorities)) {
-      // If a password has a slash, its start looks like the host.
+      // Do not print the authority if `@` follows it. If a password contains a slash, the start of
+      // the login is parsed as the authority.
       const other = absolute.rest.includes('@') ? 'another host' : absolute.authority
       const detail = `Only requests to ${url.host}, the host of --url, are forwarded. Other hosts can be listed in no_proxy, but then their requests are not fenced.`
       refuseAndSay(403, `a request for ${other}`, detail)
@@ -90,8 +95,9 @@ async function bindFixed(server: http.Server, url: URL, signal: AbortSignal): Pr
 }
 
 /**
- * The address must not come up again, or a process left from this run could write with a later run's token.
- * Ports are soon reused, but Linux has 16 million loopback addresses.
+ * Listens on a random loopback address. If a later run reused the address, a process left from this
+ * run could write with that run's token. Ports are soon reused, but Linux has 16 million loopback
+ * addresses.
  */
 async function bindRandom(server: http.Server): Promise<URL> {
   const random = [127, randomInt(1, 255), randomInt(256), randomInt(1, 255)].join('.')
@@ -106,11 +112,11 @@ async function bindRandom(server: http.Server): Promise<URL> {
 }
 
 /**
- * Declines every upgrade but WebSocket. Java and `curl --http2` offer h2c on ordinary requests, and Node 20 has no
- * `shouldUpgradeCallback`.
+ * Declines every upgrade but WebSocket. Java and `curl --http2` offer h2c on ordinary requests, and
+ * Node 20 has no `shouldUpgradeCallback`.
  */
 class LocalRequest extends http.IncomingMessage {
-  /** The base class sets `upgrade` before a private field would exist. */
+  /** Not a private field, because the base class sets `upgrade` before such a field would exist. */
   declare offersUpgrade: boolean
 
   get upgrade(): boolean {

@@ -19,8 +19,8 @@ const HOP_BY_HOP = [
 type Header = [name: string, value: string]
 
 /**
- * Copies the target and headers of `req` as they arrived. http-proxy would normalize the target, merge repeated
- * headers and drop the framing of a chunked DELETE.
+ * Copies the target and headers of `req` as they arrived. http-proxy would normalize the target,
+ * merge repeated headers and drop the framing of a chunked DELETE.
  */
 export function copyHead(
   req: http.IncomingMessage,
@@ -53,14 +53,18 @@ export function copyTrailers(from: http.IncomingMessage, to: http.OutgoingMessag
   else from.prependOnceListener('end', copy)
 }
 
-/** The headers for the command, as alternating names and values. A redirect leads back to the local URL. */
+/**
+ * The headers for the command, as alternating names and values. Redirects to the proxy are
+ * rewritten to the local URL.
+ */
 export function responseHeaders(
   response: http.IncomingMessage,
   req: http.IncomingMessage,
   { url, host }: RunSettings,
 ): string[] {
   const ownHost = hostOf(req)
-  // An API that knows its public URL names the proxy, where the command has no token.
+  // An API that knows its public URL links to the proxy, where the command's requests would lack
+  // the token.
   const authorities = [host ?? ownHost, url.host]
   const toLocal = (link: string) => rebase(link, authorities, `http://${ownHost}`)
   return endToEnd(response, 'transfer-encoding').flatMap(([name, value]) => {
@@ -69,7 +73,10 @@ export function responseHeaders(
   })
 }
 
-/** Splits an absolute URL without normalizing it. Drops a user and password, as a client must (RFC 9110, 4.2.4). */
+/**
+ * Splits an absolute URL without normalizing it. Drops a user and password, as a client must (RFC
+ * 9110, 4.2.4).
+ */
 export function splitUrl(text = ''): { authority: string; rest: string } | undefined {
   const [, authority, rest = ''] =
     /^[a-z][a-z\d+.-]*:\/\/(?:[^/?#]*@)?([^/?#]*)(.*)$/is.exec(text) ?? []
@@ -95,7 +102,7 @@ function endToEnd({ rawHeaders }: http.IncomingMessage, ...dropped: string[]): H
       ? [[name, rawHeaders[index + 1] ?? '']]
       : [],
   )
-  // Node would decode a Content-Disposition that follows the length.
+  // Content-Length goes last, because Node would decode a Content-Disposition that follows it.
   const rank = ([name]: Header) => Number(name.toLowerCase() === 'content-length')
   return headers.sort((a, b) => rank(a) - rank(b))
 }
@@ -104,7 +111,7 @@ export function hostOf({ headersDistinct, socket }: http.IncomingMessage): strin
   return headersDistinct['host']?.[0] ?? `${socket.localAddress ?? ''}:${socket.localPort ?? ''}`
 }
 
-/** Moves `url` to `origin` if it is at one of `authorities`. */
+/** Replaces the origin of `url` with `origin` if its authority is among `authorities`. */
 function rebase(url: string, authorities: readonly string[], origin: string): string {
   const parts = splitUrl(url.replace(/^\/\//, 'http://'))
   return parts !== undefined && isAmong(parts.authority, authorities) ? origin + parts.rest : url

@@ -1,17 +1,20 @@
-/** Finds an outer run at the same proxy. A request carries the tokens of one run only, so the other's scopes do not fence it. */
+/**
+ * Detects an outer run that uses the same proxy. A request carries the tokens of only one run, so
+ * it is not fenced in the other run's scopes.
+ */
 import { DEFAULT_PREFIX } from '../client/sidecar.ts'
 import { parseJson } from '../client/body.ts'
 import type { Ownership } from './ownership.ts'
 import { repeatFlag, type RunSettings } from './settings.ts'
 import { createFetch } from './transport.ts'
 
-/** Lists the runs around a command in JSON, the outermost first. */
+/** The environment variable that lists a command's enclosing runs as JSON, the outermost first. */
 export const RUNS_VARIABLE = 'FENCING_RUNS'
 
 const LOOKUP_WITHIN_MS = 2_000
 
 interface OuterRun {
-  /** The origins of its proxy and of its local URL. */
+  /** `url` is the origin of the run's proxy, and `local` is the origin of its local URL. */
   readonly url: string
   readonly local: string
   readonly host: string | undefined
@@ -38,7 +41,10 @@ export function listRuns(
   return JSON.stringify([...outerRunsOf(env), own])
 }
 
-/** The warning, if there is such a run. Call this before the leases are taken, because that run may hold one of them. */
+/**
+ * Returns a warning if an outer run uses the same proxy. Call this before acquiring the leases,
+ * because the outer run may hold one of them.
+ */
 export async function describeNesting(
   env: NodeJS.ProcessEnv,
   settings: RunSettings,
@@ -79,13 +85,17 @@ function isSameAddress(one: string, other: string): boolean {
   return normalize(one) === normalize(other)
 }
 
-/** A proxy with several names or replicas is recognized by the outer run's lease. */
+/**
+ * Whether this run's proxy reports the outer run's lease. That identifies the same proxy under
+ * another name, or another of its replicas.
+ */
 async function showsLease(
   { scopes: [scope = ''], lease }: OuterRun,
   settings: RunSettings,
 ): Promise<boolean> {
   const { url, tokens, tls, client } = settings
-  // Without leases, the lookup would reach the API. With `clients`, the proxy would report it as forbidden.
+  // Skip the lookup if leases may be off, because it would reach the API. Also skip it if this run
+  // has credentials, because a proxy with `clients` would report it as forbidden.
   if (!lease || tokens !== undefined || (client.key ?? tls.cert) !== undefined) return false
   const query = new URLSearchParams({ scope }).toString()
   try {
@@ -98,7 +108,7 @@ async function showsLease(
     const { holder, token } = (await response.json()) as typeof lease
     return response.ok && holder === lease.holder && token === lease.token
   } catch {
-    // The request for the lease reports an outage.
+    // If the proxy is down, the request for the lease reports that.
     return false
   }
 }

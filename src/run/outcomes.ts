@@ -67,7 +67,10 @@ export class Outcomes {
     return undefined
   }
 
-  /** Call this when the command has exited. It says what only all responses together show. */
+  /**
+   * Prints the advice that depends on all responses together. Call this when the command has
+   * exited.
+   */
   conclude(): void {
     // A script may ignore the errors, and succeed.
     if (this.#mayRejectHost) {
@@ -101,7 +104,7 @@ export class Outcomes {
         `${describeRequest(req)} was forwarded, but enforcing would refuse it (Fencing-Result: unscoped). This run has ${flags}. "fencing-proxy check" lists the routes and the names that they allow.`,
       )
     }
-    // A command may run for days, so the likeliest case does not wait for its end.
+    // Report the likeliest case at once, because a command may run for days.
     const sendsRandomHost = (this.#settings.listen ?? this.#settings.host) === undefined
     if (status === 400 && sendsRandomHost && this.#mayRejectHost)
       this.#adviseOnHost(`${describeRequest(req)} failed with 400`)
@@ -111,7 +114,10 @@ export class Outcomes {
     return this.#apiStatuses.size > 0 && [...this.#apiStatuses].every(mayRejectHost)
   }
 
-  /** `--host` without a value sends the proxy's address, which an API that checks the port rejects too. */
+  /**
+   * Advises an explicit address. `--host` without a value sends the proxy's address, which an API
+   * that checks the port also rejects.
+   */
   #adviseOnHost(evidence: string): void {
     const { host } = this.#settings
     const sent = host === undefined ? '' : ` This run has sent Host: ${host}.`

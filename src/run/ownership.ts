@@ -22,11 +22,16 @@ export interface Ownership {
   readonly headers: Readonly<Record<string, string>>
   /** Aborted when a lease is lost. Reading it checks the clock. */
   readonly signal: AbortSignal
-  /** Waits for an unavailable proxy while the leases last, unless `giveUp` is aborted. */
+  /**
+   * Releases the leases. If the proxy is unavailable, waits for it while the leases last, for up to
+   * a minute, or until `giveUp` is aborted.
+   */
   release(giveUp?: AbortSignal): Promise<void>
 }
 
-/** Takes the leases, unless tokens were given. Rejects with a RunError, or the reason of `signal`. */
+/**
+ * Takes the leases, unless tokens were given. Rejects with a RunError, or the reason of `signal`.
+ */
 export async function own(
   settings: RunSettings,
   signal: AbortSignal,
@@ -42,7 +47,8 @@ export async function own(
     }
   }
   const notices = new WaitNotices(say)
-  // With this code, a run that loses prints nothing, and any wait for other workers may end that way.
+  // With `--conflict-exit-code 0`, a run that does not get the lease prints nothing. Any wait for
+  // other workers may end that way, so those waits are not reported either.
   const isQuiet = settings.conflictExitCode === 0
   const unreleased = new UnreleasedLeases()
   const send = awaitingCancel(unreleased.tracking(createFetch(settings)), signal)
@@ -72,7 +78,10 @@ export async function own(
   }
 }
 
-/** The proxy's explanations name neither the flags of `run` nor the scopes. */
+/**
+ * Returns advice to append to the proxy's explanation, which mentions neither the flags of `run`
+ * nor its scopes.
+ */
 function adviceFor(error: LeaseError, { terms }: RunSettings): string {
   if (error instanceof LeaseHeldError) return ' With run, use --wait.'
   const type = error instanceof LeaseRequestError ? error.problem.type : undefined
@@ -80,7 +89,11 @@ function adviceFor(error: LeaseError, { terms }: RunSettings): string {
   return ` Pass such a token with --token. If the proxy has no routes yet, it also needs ${repeatFlag('--declare', terms.scopes)}.`
 }
 
-/** The client repeats a failed cancel on a timer that lets the process exit. This keeps it alive until one succeeds. */
+/**
+ * Wraps `fetch` to keep an interrupted run alive until its request for a lease is cancelled, for up
+ * to `CANCEL_WITHIN_MS`. The client retries a failed cancel, but on a timer that lets the process
+ * exit.
+ */
 function awaitingCancel(send: typeof fetch, interrupted: AbortSignal): typeof fetch {
   let keepAlive: NodeJS.Timeout | undefined
   return async (url, init) => {

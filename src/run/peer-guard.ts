@@ -6,8 +6,9 @@ const UNREADABLE =
   'a process that has changed its user or has file capabilities. Start "run" as that user, use a program without capabilities, or omit --listen.'
 
 /**
- * Keeps other processes from a fixed local URL. An orphan of the last run knows that URL, and would write with this
- * run's token. In doubt a connection is refused.
+ * Restricts a fixed local URL to the command's processes. An orphan of the previous run knows that
+ * URL, and could otherwise write with this run's token. A connection whose process cannot be
+ * identified is refused.
  */
 export class PeerGuard {
   readonly #say: (message: string) => void

@@ -1,6 +1,9 @@
-/** `{url}` in the command's arguments. A run replaces all of them, also those in the command of a nested run. */
+/**
+ * Handles `{url}` in the command's arguments. A run replaces every occurrence, even in the command
+ * of a nested run.
+ */
 
-/** The shell's `${url}` and curl's `%{url}` are not ours. */
+/** Matches `{url}`, but not the shell's `${url}` or curl's `%{url}`. */
 const PLACEHOLDER = /(?<![$%])\{url\}/g
 
 export function replaceUrl(command: readonly string[], local: URL): string[] {
@@ -15,7 +18,9 @@ export function hasNestedUrl(command: readonly string[]): boolean {
   return nested.includes('--url') && nested.includes('--scope') && nested.search(PLACEHOLDER) !== -1
 }
 
-/** Whether the command has the local URL of an outer run. `env` is this process's environment. */
+/**
+ * Whether an argument contains the local URL of an outer run. `env` is this process's environment.
+ */
 export function hasOuterUrl(command: readonly string[], env: NodeJS.ProcessEnv): boolean {
   const { FENCING_RUN_ID: outerRun, FENCING_URL: outerUrl = '' } = env
   if (outerRun === undefined || outerUrl === '') return false

@@ -1,8 +1,11 @@
 /**
- * Asks whether the proxy takes requests, without reading any of a command's body. Every release responds to an OPTIONS
- * with `Max-Forwards: 0` itself, so the API never gets it. A gateway may respond in the proxy's place,
- * which looks like a proxy that takes requests. `run` then cannot see the stop end, so a request
- * that it sends again may find the port closed, and get the gateway's 502.
+ * Checks whether the proxy accepts requests, without consuming the body of the command's request.
+ * The probe is an OPTIONS with `Max-Forwards: 0`. Every release responds to that itself, so the API
+ * never receives it.
+ *
+ * A gateway may respond in the proxy's place, which looks like a proxy that accepts requests. `run`
+ * then cannot tell when the restart is over. A request that it sends again may arrive while the
+ * proxy's port is closed, and get the gateway's 502.
  */
 import { once } from 'node:events'
 import http from 'node:http'
@@ -18,12 +21,19 @@ export type ProbeResult =
   | 'stopping'
   /** A gateway has responded that it cannot reach the proxy. */
   | 'gateway-error'
-  /** The response closes its connection. That is the only sign that a proxy of 0.4.0 is stopping. */
+  /**
+   * The response closes its connection. That is the only sign that a proxy of 0.4.0 is stopping.
+   */
   | 'closing'
-  /** Any other response, or none. The request itself can wait for a closed port, and reports other errors. */
+  /**
+   * Any other response, or none. The request itself can wait for a closed port, and reports other
+   * errors.
+   */
   | 'other'
 
-/** The probe has the host and path of `req`, so that a gateway routes both alike. Never rejects. */
+/**
+ * The probe uses the host and path of `req`, so that a gateway routes both alike. Never rejects.
+ */
 export async function probe(
   req: http.IncomingMessage,
   settings: RunSettings,

@@ -5,7 +5,10 @@ import { endianness } from 'node:os'
 import { basename, dirname, resolve } from 'node:path'
 import { codeOf } from '../base/errors.ts'
 
-/** /proc/net is a link to this directory. systemd's `ProcSubset=pid` hides that link. */
+/**
+ * The directory of the socket tables, below /proc. /proc/net links to it, but systemd's
+ * `ProcSubset=pid` hides that link.
+ */
 const NET = 'self/net'
 
 export interface ProcessStatus {
@@ -24,12 +27,14 @@ export function hasProc(): boolean {
   return ownStatus() !== undefined
 }
 
-/** Without them, `findPeer` finds nothing. */
+/** Whether the TCP socket tables can be read. Without them, `findPeer` finds nothing. */
 export function hasSocketTables(): boolean {
   return hasProc() && readProc(`${NET}/tcp`) !== undefined
 }
 
-/** Whether /proc omits the processes that this one may not inspect, as with systemd's `ProtectProc`. */
+/**
+ * Whether /proc omits the processes that this one may not inspect, as with systemd's `ProtectProc`.
+ */
 export function hidesProcesses(): boolean {
   return /^\S+ \/proc proc \S*hidepid=/m.test(readProc('self/mounts') ?? '')
 }
@@ -74,7 +79,10 @@ export function readProc(file: string): string | undefined {
   return attempt(() => readFileSync(`/proc/${file}`, 'latin1'))
 }
 
-/** What each descriptor refers to: a path, or text such as `socket:[INODE]`. Empty if the process cannot be inspected. */
+/**
+ * What each descriptor refers to: a path, or text such as `socket:[INODE]`. Empty if the process
+ * cannot be inspected.
+ */
 export function readDescriptors(pid: number): Map<number, string> {
   const targets = new Map<number, string>()
   for (const fd of attempt(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
@@ -84,7 +92,10 @@ export function readDescriptors(pid: number): Map<number, string> {
   return targets
 }
 
-/** Whether the kernel denies a look at the descriptors of a process. It may allow listing their numbers. */
+/**
+ * Whether the kernel forbids reading the descriptors of a process. It may still allow listing their
+ * numbers.
+ */
 export function hidesDescriptors(pid: number): boolean {
   try {
     const [first] = readdirSync(`/proc/${pid}/fd`)
@@ -95,25 +106,30 @@ export function hidesDescriptors(pid: number): boolean {
   }
 }
 
-/** The descriptor of this process that `path` names, such as 0 for /dev/stdin. The path must be one that can be opened. */
+/**
+ * Returns the descriptor of this process to which `path` refers, such as 0 for /dev/stdin. The
+ * caller must know that the path can be opened.
+ */
 export function findDescriptor(path: string): number | undefined {
   const target = attempt(() => readlinkSync(path))
   const folder = attempt(() => realpathSync.native(dirname(path)))
   if (target === undefined || folder === undefined) return undefined
   if (!/^\/proc\/\d+(\/task\/\d+)?\/fd$/.test(folder))
     return findDescriptor(resolve(folder, target))
-  // The folder may be that of the calling shell.
+  // The folder may belong to the calling shell, so check that this process has the same descriptor.
   const fd = Number(basename(path))
   return readDescriptors(process.pid).get(fd) === target ? fd : undefined
 }
 
 /**
- * The descriptors that this process has inherited. Call it before any file or socket is opened. Otherwise the command
- * would get whatever has that number later, such as the watchdog's pipe.
+ * The descriptors that this process has inherited. Call it before any file or socket is opened.
+ * Otherwise that descriptor is listed too, and the command would inherit whatever reuses its
+ * number, such as the watchdog's pipe.
  *
- * Node marks the low ones close-on-exec like its own, so only their kind tells them apart. Its own are anonymous inodes, and
- * pipes of which it has both ends. The jobserver of make is such a pipe too, but the parent also has that one.
- * Node's spare descriptor for /dev/null is listed too, which does no harm.
+ * Node marks low inherited descriptors close-on-exec, as it does its own, so only their kind tells
+ * the two apart. Node's own descriptors are anonymous inodes, and pipes of which it holds both
+ * ends. The jobserver of make is such a pipe too, but the parent process also holds it. Node's
+ * spare descriptor for /dev/null is listed too, which does no harm.
  */
 export function listInherited(): number[] {
   if (!hasProc()) return []
@@ -129,7 +145,10 @@ export function listInherited(): number[] {
   return own.flatMap(([fd, target]) => (isInternal(fd, target) ? [] : fd))
 }
 
-/** The other end of a connection on loopback, as `readDescriptors` names it. Undefined if no process has it open. */
+/**
+ * Returns the other end of a loopback connection as `socket:[INODE]`, the form that
+ * `readDescriptors` uses. Undefined if no process has that end open.
+ */
 export function findPeer(socket: Socket): string | undefined {
   const { localAddress = '', localPort = 0, remoteAddress = '', remotePort = 0 } = socket
   // Java reaches an IPv4 address from an IPv6 socket.
@@ -146,7 +165,10 @@ export function findPeer(socket: Socket): string | undefined {
   return undefined
 }
 
-/** The tables print an address as 32-bit words in the machine's byte order. The only IPv6 address here is ::1. */
+/**
+ * Formats an address and port as the socket tables do. They print an address as 32-bit words in the
+ * machine's byte order. The only IPv6 address here is ::1.
+ */
 function encodeEnd(table: string, address: string, port: number): string {
   const bytes = Buffer.alloc(16)
   bytes.set(

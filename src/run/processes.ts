@@ -1,9 +1,10 @@
 /**
  * Finds and ends the processes of a command.
  *
- * Its process group is not enough: timeout(1) and daemons leave it, zombies stay in it where nothing reaps them,
- * and a command in a terminal has no group of its own. So on Linux the processes are looked up in /proc, by
- * session, parent and an inherited variable. Other systems use the group alone.
+ * The command's process group is not enough: timeout(1) and daemons leave the group, zombies stay
+ * in it if nothing reaps them, and a command in a terminal has no group of its own. So on Linux the
+ * processes are looked up in /proc, by session, parent and an inherited variable. Other systems use
+ * the group alone.
  *
  * A process is missed if its parent has exited, it has left the session, and it has dropped the
  * variable. A process that `hidepid` hides is reached only through the command's group, so it is
@@ -29,10 +30,16 @@ export class Processes {
   readonly #runId: string
   readonly #pid: number | undefined
   readonly #olderPid: number
-  /** Start times by process id. A process that was found once still counts after its parent has ended. */
+  /**
+   * Start times by process id. A process that was found once still counts after its parent has
+   * ended.
+   */
   readonly #known = new Map<number, number>()
 
-  /** `runId` is in the command's environment. The command must be younger than the process `olderPid`. */
+  /**
+   * `runId` is in the command's environment. The command must be younger than the process
+   * `olderPid`.
+   */
   constructor(runId: string, pid: number | undefined, olderPid = process.pid) {
     this.#runId = runId
     this.#pid = pid
@@ -62,7 +69,10 @@ export class Processes {
     return !areLeft
   }
 
-  /** Names the processes for a message. Their arguments are left out, because they can hold credentials. */
+  /**
+   * Names the processes for a message. Their arguments are left out, because they can hold
+   * credentials.
+   */
   describe(): string[] {
     return (
       this.#members()?.map(describeProcess) ??
@@ -77,13 +87,16 @@ export class Processes {
     return members.reverse().some(({ pid }) => [...readDescriptors(pid).values()].includes(target))
   }
 
-  /** Names the youngest process for which `haveOpen` cannot tell. */
+  /** Describes the youngest process whose descriptors are hidden from `haveOpen`. */
   describeHidden(): string | undefined {
     const hidden = this.#members()?.findLast(({ pid }) => hidesDescriptors(pid))
     return hidden && describeProcess(hidden)
   }
 
-  /** Arguments for kill(2). The group is signalled as a whole, so that no fork in it is missed. */
+  /**
+   * Returns the pid arguments for kill(2). The command's group is signalled as a whole, so that a
+   * process that was just forked in it is not missed.
+   */
   #targets(): number[] {
     const root = this.#pid
     const members = this.#members()
@@ -118,7 +131,9 @@ export class Processes {
   }
 }
 
-/** Whether a process group exists, although /proc shows none of its processes, not even a zombie. */
+/**
+ * Whether a process group exists, although /proc shows none of its processes, not even a zombie.
+ */
 function isHiddenGroup(id: number): boolean {
   return hidesProcesses() && kill(-id, 0) && !listProcesses().some(({ group }) => group === id)
 }

@@ -19,7 +19,9 @@ export function describeFailure(
   return `${describeRequest(req)} failed with ${statusCode} (Fencing-Result: ${String(headers['fencing-result'])})`
 }
 
-/** See `ErrorResponse.text`. The start of a long body is enough, because the proxy's own are short. */
+/**
+ * See `ErrorResponse.text`. The start of a long body is enough, because the proxy's own are short.
+ */
 export function readBody(
   { method }: http.IncomingMessage,
   response: http.IncomingMessage,
@@ -39,7 +41,10 @@ export function readBody(
 /** Node sets `req` on every response that a client receives, but its types omit it. */
 type Response = http.IncomingMessage & { readonly req?: http.ClientRequest }
 
-/** The proxy's advice is for programs that handle tokens. The user of `run` has only its flags. */
+/**
+ * Returns advice on a refusal, in terms of the flags of `run` where possible. The proxy's own
+ * advice is meant for programs that handle tokens themselves.
+ */
 export function adviseOn(
   { headers, req }: Response,
   { detail = '' }: Problem,
@@ -50,7 +55,8 @@ export function adviseOn(
     .split(', ')
     .map(decodeScope)
   const result = String(headers['fencing-result'])
-  // A route that takes only declared names has no scope of its own, and its explanation lists the names.
+  // A route that takes only declared names has no scope of its own, and its explanation lists the
+  // names.
   const needsScope = ['unissued', 'unscoped'].includes(result) && scope !== ''
   const method = req?.method ?? ''
   if (isReadOnly(method) && (needsScope || result === 'unmatched'))
@@ -63,7 +69,10 @@ export function adviseOn(
   return detail
 }
 
-/** For a command with `{url}` in a nested run. A request for another scope or route was probably meant for that run. */
+/**
+ * Extends the advice for a command that uses `{url}` in a nested run. A request for another scope
+ * or route was probably meant for the nested run.
+ */
 export function addNestingAdvice({ headers }: http.IncomingMessage, advice: string): string {
   if (!['unissued', 'unscoped', 'unmatched'].includes(String(headers['fencing-result'])))
     return advice

@@ -17,13 +17,17 @@ const NOTICE_AFTER_MS = 3_000
 const POLL_MS = 50
 
 /**
- * The client's longest pause, plus a second for one attempt. With this time beyond a lease's end,
- * it still reaches a proxy that has returned just before. That proxy has restarted the lease's TTL.
+ * How long to keep waiting after a lease's end: the client's longest pause, plus a second for one
+ * attempt. The client then still reaches a proxy that came back just before the lease ended, and
+ * that has therefore restarted the lease's TTL.
  */
 const LAST_ATTEMPT_MS = backoffMs(Infinity, 0) + 1_000
 
 export class UnreleasedLeases {
-  /** By encoded lease id: until when its release is worth waiting for, by `performance.now()`. */
+  /**
+   * Maps each encoded lease id to the time until which to wait for its release, by
+   * `performance.now()`.
+   */
   readonly #deadlines = new Map<string, number>()
 
   /** Wraps the lease client's `fetch`. */
@@ -39,8 +43,9 @@ export class UnreleasedLeases {
   }
 
   /**
-   * Releases the group, and tries for as long as one of its leases lasts. After a loss, or once
-   * `giveUp` is aborted, it waits only as long as the client does. Rejects with the client's error.
+   * Releases the group, and keeps trying while one of its leases lasts, for up to `MAX_RELEASE_MS`.
+   * After a loss, or once `giveUp` is aborted, it waits only as long as the client does. Rejects
+   * with the client's error.
    */
   async release(
     group: LeaseGroup,

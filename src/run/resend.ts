@@ -1,16 +1,19 @@
 /**
- * A proxy that is stopping refuses requests without forwarding them. Most commands would fail on that 503, so `run`
- * sends the request again, as it waits for a port that is closed.
+ * A proxy that is stopping refuses requests without forwarding them. Most commands would fail on
+ * that 503, so `run` sends the request again, just as it retries a closed port.
  */
 import type http from 'node:http'
 
-/** More than a stop reads of a body before it refuses, together with the sockets' buffers at Linux's defaults. */
+/**
+ * The most bytes of a body that are kept for sending it again. This exceeds what a stopping proxy
+ * reads before it refuses, plus the socket buffers at Linux's defaults.
+ */
 export const MAX_KEPT_BYTES = 16 * 1024 * 1024
 
 /** How long `run` waits for a restart, unless the proxy says that it is still stopping. */
 export const RESEND_WITHIN_MS = 60_000
 
-/** What is needed to send one request again. */
+/** Keeps the body of a request, so that the request can be sent again. */
 export class Resend {
   /** What has been read of the body. Undefined if the request will not be sent again. */
   #chunks: Buffer[] | undefined = []
@@ -26,14 +29,17 @@ export class Resend {
     })
   }
 
-  /** Writes what earlier attempts have read of the body. Without that, the rest must not pass for the whole. */
+  /**
+   * Writes the part of the body that earlier attempts have read. If that part was not kept, aborts
+   * the request, so that the remainder cannot be mistaken for the whole body.
+   */
   writeTo(outgoing: http.ClientRequest): void {
     if (this.#chunks === undefined)
       outgoing.destroy(new Error('the body is too long to send again'))
     else for (const chunk of this.#chunks) outgoing.write(chunk)
   }
 
-  /** Whether to send the request again after this response. If not, it forgets the body. */
+  /** Whether to send the request again after this response. If not, discards the kept body. */
   follows(response: http.IncomingMessage): boolean {
     this.#lastAt ??= performance.now() + RESEND_WITHIN_MS
     if (!isRefusedByStop(response) || performance.now() > this.#lastAt) this.#chunks = undefined
@@ -41,12 +47,18 @@ export class Resend {
   }
 }
 
-/** Whether the request announces a body that is too long to keep. A gateway may read all of it before a refusal. */
+/**
+ * Whether the request announces a body that is too long to keep. A gateway may read all of it
+ * before a refusal.
+ */
 export function isTooLongToKeep({ headersDistinct }: http.IncomingMessage): boolean {
   return Number(headersDistinct['content-length']?.[0]) > MAX_KEPT_BYTES
 }
 
-/** The proxy removes all `Fencing-` headers from the API's responses. */
+/**
+ * Whether the proxy reports that it is stopping. The API cannot forge the header, because the proxy
+ * removes all `Fencing-` headers from the API's responses.
+ */
 export function saysStopping({ headers }: http.IncomingMessage): boolean {
   return headers['fencing-stopping'] === 'true'
 }
@@ -54,8 +66,9 @@ export function saysStopping({ headers }: http.IncomingMessage): boolean {
 function isRefusedByStop(response: http.IncomingMessage): boolean {
   if (response.statusCode !== 503) return false
   if (saysStopping(response)) return true
-  // Up to 0.4.0, only the refusal of a write is certain: a write that was forwarded with this result has a scope. A read
-  // gets the same response whether it was refused or cut off.
+  // Proxies up to 0.4.0 do not send `Fencing-Stopping`, so only a refused write can be recognized.
+  // Its response lacks a scope, unlike that of a forwarded write with the same result. A read gets
+  // the same response whether it was refused or aborted after it was sent.
   const { 'fencing-result': result, 'fencing-scope': scope } = response.headers
   return result === 'unavailable' && scope === undefined
 }

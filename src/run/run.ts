@@ -1,4 +1,8 @@
-/** Runs a command under leases. This file holds the order: own, listen, start; then stop, end, release. */
+/**
+ * Runs a command under leases. This file defines the order of the steps: acquire the leases, listen
+ * on the local URL, and start the command. Then stop forwarding, end the command's processes, and
+ * release the leases.
+ */
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises'
@@ -41,7 +45,10 @@ interface Run {
   readonly say: (message: string) => void
 }
 
-/** Resolves to the exit code, unless the process dies of SIGINT. `inherited` comes from `listInherited`. */
+/**
+ * Resolves to the exit code, unless the process dies of SIGINT. `inherited` comes from
+ * `listInherited`.
+ */
 export async function run(
   host: Host,
   command: readonly string[],
@@ -51,7 +58,7 @@ export async function run(
   const status = await runCommand(host, command, flags, inherited)
   if (status !== 'SIGINT') return status
   process.removeAllListeners(status).kill(process.pid, status)
-  // The first process of a container survives that.
+  // The first process of a container survives its own SIGINT, and needs an exit code.
   return exitCodeOf(status)
 }
 
@@ -63,8 +70,8 @@ async function runCommand(
 ): Promise<ExitStatus> {
   // Messages quote the proxy's responses, which must not control the terminal.
   const say = (message: string) => host.say(message.replace(HIDDEN, ' '))
-  // A closed pipe must not end the run. Also, Node makes a pipe non-blocking when it first opens the stream,
-  // and that must not happen under the running command.
+  // A closed pipe must not end the run. This also opens the stream early: Node then makes a pipe
+  // non-blocking, which must not happen while the command runs.
   process.stderr.on('error', () => undefined)
   let watchdog: Watchdog | undefined
   try {
@@ -75,10 +82,12 @@ async function runCommand(
     return await runAsOwner({ command, settings, watchdog, descriptors, interrupted, say })
   } catch (error) {
     if (!(error instanceof RunError)) throw error
-    // Only --conflict-exit-code makes an error exit with 0. cron would mail the message.
+    // An error exits with 0 only because of --conflict-exit-code. Print nothing then, because cron
+    // would mail the message.
     if (error.exitCode !== 0) say(error.message)
     if (error instanceof Interrupted) {
-      // The client releases a grant that was on its way in the background. Nothing else keeps the process alive.
+      // The client cancels its pending request in the background, in case the lease was just
+      // granted. Wait for that, because nothing else keeps the process alive.
       await watchdog?.close()
       await Promise.race([
         once(process, 'beforeExit'),
@@ -135,7 +144,8 @@ async function supervise(
   const outcomes = new Outcomes(settings, ownership, say, hasNestedUrl(command))
   const forwarder = new Forwarder(settings, ownership, outcomes)
   const guard = settings.listen && new PeerGuard(say)
-  // Node itself refuses some requests, so only a command that has not connected is known to have sent none.
+  // Node itself refuses some requests, so only a command that has not connected is known to have
+  // sent none.
   let hasConnected = false as boolean
   const admits = (socket: Socket) => {
     hasConnected = true
@@ -163,7 +173,7 @@ async function supervise(
   const leftovers = hasExited ? child.processes.describe() : []
   const result = hasExited ? resultOf(first, ownership, forwarder) : first
   forwarder.stop()
-  // The signals go first, because a full pipe blocks a message.
+  // Signal the processes before printing, because printing blocks if the pipe is full.
   const ended = child.processes.end(settings.graceMs)
   if (result instanceof RunError) say(result.message)
   else if (!interrupted.aborted && result !== 'SIGINT') {

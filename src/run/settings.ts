@@ -43,7 +43,7 @@ export interface RunSettings {
   readonly tls: Pem
   readonly client: ClientOptions & { readonly tokenHeader: string }
   readonly terms: LeaseGroupTerms
-  /** With these, no lease is taken. */
+  /** The tokens from `--token`. If they are given, no lease is acquired. */
   readonly tokens: readonly ScopedToken[] | undefined
   readonly graceMs: number
   readonly maxTimeMs: number | undefined
@@ -103,7 +103,7 @@ export async function readSettings(flags: RunFlags, env: NodeJS.ProcessEnv): Pro
   }
 }
 
-/** Text for a shell that gives `flag` once for each value. */
+/** Formats `flag` once for each value, quoted for a shell. */
 export function repeatFlag(flag: string, values: readonly string[]): string {
   return values.map((value) => `${flag} ${quoted(value)}`).join(' ')
 }
@@ -150,7 +150,10 @@ function readKey({ keyFile }: RunFlags, env: NodeJS.ProcessEnv): string | undefi
   throw new RunError(EXIT.usage, `${source} must hold a key of printable ASCII characters`)
 }
 
-/** The file may be the proxy's own, with comments and several keys. Empty if it has no key. */
+/**
+ * Returns the first key in the file, or an empty string. The file may be the proxy's own key file,
+ * with comments and several keys.
+ */
 function firstKeyIn(file: string): string {
   try {
     const lines = readTextFile(file, MAX_KEY_FILE_BYTES)

@@ -7,7 +7,10 @@ import { asError, codeOf } from '../base/errors.ts'
 import { pause } from '../client/timers.ts'
 import type { RunSettings } from './settings.ts'
 
-/** Idle connections close before a server would close them, so that no request races with that. */
+/**
+ * How long a connection may be idle. It is closed before a server would close it, so that no
+ * request races with the server's close.
+ */
 const IDLE_MS = 4_000
 
 const RECONNECT_MS = 200
@@ -22,7 +25,8 @@ class PlainAgent extends http.Agent {
 export function createAgent({ url, tls }: RunSettings): http.Agent {
   const options = { keepAlive: true, timeout: IDLE_MS }
   if (url.protocol === 'http:') return new PlainAgent(options)
-  // Node would take the name from the Host header. An address is verified, but not sent (RFC 6066, 3).
+  // Set the server name, which Node would otherwise take from the Host header. An IP address is
+  // verified, but not sent as the server name (RFC 6066, 3).
   const servername = isIP(hostnameOf(url)) === 0 ? url.hostname : ''
   return new https.Agent({ ...options, ...tls, servername })
 }
@@ -66,7 +70,10 @@ export function hostnameOf(url: URL): string {
   return url.hostname.replace(/^\[|\]$/g, '')
 }
 
-/** A `fetch` for lease requests. The global one can send neither a client certificate nor another `Host`. */
+/**
+ * A `fetch` for lease requests. The global one can send neither a client certificate nor another
+ * `Host`.
+ */
 export function createFetch(settings: RunSettings): typeof fetch {
   const agent = createAgent(settings)
   const { url, host = url.host } = settings
@@ -93,7 +100,10 @@ export function createFetch(settings: RunSettings): typeof fetch {
   }
 }
 
-/** An error's message on one line. The error for a name with several addresses has only a code. */
+/**
+ * An error's message on one line. If a host name has several addresses, Node's connection error has
+ * no message, only a code.
+ */
 export function reasonOf(error: Error): string {
   return error.message === '' ? (codeOf(error) ?? error.name) : error.message.trim()
 }

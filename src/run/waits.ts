@@ -1,4 +1,7 @@
-/** Tells the user why a run waits for a lease. It decides from the fields of a response, and never from its text. */
+/**
+ * Tells the user why a run waits for a lease. It decides from the fields of a response, and never
+ * from its text.
+ */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Problem } from '../client/errors.ts'
 import type { LeaseRequest } from '../client/sidecar.ts'
@@ -7,7 +10,10 @@ import { parseRetryAfterMs } from '../client/timing.ts'
 const FIRST_LOOKUP_MS = 500
 const LOOKUP_INTERVAL_MS = 3_000
 
-/** Two estimates of one moment differ by less, despite the rounding and the latency of a response. */
+/**
+ * Two estimates of a wait's end count as the same if they differ by less than this. It allows for
+ * rounding and for the latency of a response.
+ */
 const SAME_END_MS = 3_000
 
 /** Prints a reason for waiting, unless it is the same as the last one. */
@@ -19,7 +25,10 @@ export class WaitNotices {
     this.#say = say
   }
 
-  /** `endsAt` is when the proxy expects the wait to end, by `performance.now()`. A countdown to it is no news. */
+  /**
+   * `endsAt` is when the proxy expects the wait to end, by `performance.now()`. A notice with the
+   * same end as the last one is skipped, because only its countdown has changed.
+   */
   add(scope: string, why: string, endsAt?: number): void {
     const last = this.#last
     if (last?.scope === scope && (last.why === why || isSameEnd(last.endsAt, endsAt))) return
@@ -32,7 +41,10 @@ function isSameEnd(one: number | undefined, other: number | undefined): boolean 
   return one !== undefined && other !== undefined && Math.abs(one - other) < SAME_END_MS
 }
 
-/** Wraps the lease client's `fetch`. A request gets no response while it waits for earlier writes; a lookup tells why. */
+/**
+ * Wraps the lease client's `fetch`. A request for a lease gets no response while it waits for
+ * earlier writes, so the wrapper looks the scope up meanwhile, and prints the reason.
+ */
 export function explainingWaits(send: typeof fetch, notices: WaitNotices): typeof fetch {
   return async (url, init = {}) => {
     const { body, headers = {} } = init
@@ -69,7 +81,7 @@ async function watchEarlierWrites(
       if (response.status !== 404 || retryAfter === null) continue
       notices.add(scope, detail, performance.now() + parseRetryAfterMs(retryAfter))
     } catch {
-      // The request itself reports an outage.
+      // If the proxy is down, the request for the lease reports that.
     }
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Starts the process that ends the command if `run` dies. Most runs never need `watchdog-program.ts`, and Node starts
- * slowly and takes much memory. So a shell waits in its place.
+ * Starts the process that ends the command if `run` dies. Most runs never need
+ * `watchdog-program.ts`, and Node starts slowly and takes much memory. So a shell does the waiting,
+ * and starts that program only when it is needed.
  */
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
@@ -10,13 +11,16 @@ import { asError } from '../base/errors.ts'
 import { RUN_WATCHDOG } from '../base/paths.ts'
 
 export interface Watchdog {
-  /** Marks the environment of the command's processes. */
+  /** An id in the command's environment, by which its processes are recognized. */
   readonly runId: string
   watch(pid: number): void
   close(): Promise<void>
 }
 
-/** Its arguments are the command line of `watchdog-program.ts`. */
+/**
+ * Returns the shell script that waits for `run` to die. The script's arguments are the command line
+ * of `watchdog-program.ts`.
+ */
 function waitInShell(graceMs: number): string {
   return `
     trap '' TERM INT HUP QUIT USR1 USR2
@@ -53,7 +57,7 @@ export async function startWatchdog(graceMs: number): Promise<Watchdog> {
 
 async function start(runId: string, program: string, args: readonly string[]): Promise<Watchdog> {
   const watchdog = spawn(program, args, {
-    // It has to survive a SIGKILL to this process's group.
+    // The watchdog has to survive a SIGKILL to this process's group.
     detached: true,
     stdio: ['pipe', 'pipe', 'ignore'],
     // The command may remove the current folder.
