@@ -11,13 +11,18 @@ import { pause, retry } from './timers.ts'
 import { LONGEST_WAIT_MS, backoffMs, periodOf, portableDuration } from './timing.ts'
 import type { LeaseTerms } from './types.ts'
 
-/** How long a request without a response is repeated once the wait is over. */
+/**
+ * How long after the end of `wait` a request is still repeated if its response may have been lost.
+ */
 const REPLAY_WITHIN_MS = 2_000
 
-/** The 503s that rule out a grant. */
+/** The problem types of the 503 responses which prove that no lease was granted. */
 const NOT_GRANTED = /^urn:fencing-proxy:problem:lease-(busy|full)$/
 
-/** Gets a lease with most of its TTL left. Until `wait` has passed, only an invalid request or the signal ends it. */
+/**
+ * Acquires a lease that has most of its TTL left. Until `wait` has passed, it rejects only if the
+ * request is invalid or the signal is aborted.
+ */
 export async function acquire(sidecar: Sidecar, terms: LeaseTerms): Promise<IssuedLease> {
   const { signal } = terms
   return startOver(terms, async (wait) => {
@@ -25,7 +30,8 @@ export async function acquire(sidecar: Sidecar, terms: LeaseTerms): Promise<Issu
     const retrySecret = randomSecret()
     const issued = await queue(sidecar, { ...terms, wait: wait() }, retrySecret).catch(
       (error: unknown) => {
-        // A grant may be on its way back. The service keeps it for a replay that will not come.
+        // The service may already have granted the lease, and would keep it for a repeated request
+        // that will not come.
         if (signal?.aborted) void releaseEventually(() => sidecar.cancel(terms.scope, retrySecret))
         throw error
       },
@@ -43,8 +49,9 @@ export async function acquire(sidecar: Sidecar, terms: LeaseTerms): Promise<Issu
 }
 
 /**
- * Repeats `attempt` for as long as `wait` lasts, if a lease that it got has ended before the caller could use it.
- * Its argument returns the rest of the wait.
+ * Calls `attempt`, and repeats it while `wait` lasts if a lease was lost before the caller could
+ * use it, or if the service was unavailable. `attempt` receives a function that returns the
+ * remaining wait.
  */
 export async function startOver<T>(
   { wait, signal, onWait }: Omit<LeaseTerms, 'scope'>,
@@ -79,13 +86,14 @@ async function queue(
   let restMs = waitMs ?? 0
   let replayUntil: number | undefined
   for (let tries = 1; ; tries++) {
-    // Only a refusal names the holder, so the first request does not wait if the caller wants to know.
+    // `onWait` should learn who holds the scope, and only a refusal reports that. So with `onWait`,
+    // the first request does not wait.
     const partMs = tries === 1 && onWait ? 0 : Math.min(Math.ceil(restMs), LONGEST_WAIT_MS)
     const sentAt = performance.now()
     try {
       const wait = waitMs === undefined ? terms.wait : `${partMs}ms`
       const issued = await sidecar.acquire({ ...request, wait }, signal)
-      // This may replay the grant of any earlier request.
+      // The response may replay a grant made to any earlier try, so the TTL counts from the first.
       return { ...issued, until: beganAt + issued.ttlMs }
     } catch (error) {
       signal?.throwIfAborted()
@@ -98,14 +106,18 @@ async function queue(
         const replays = sidecar.replaysGrants && mayBeGranted(error)
         if (!replays || performance.now() >= replayUntil) throw error
       }
-      // A balancer's timeout ends a long request. A pause after that would only delay the takeover.
+      // The request's duration counts towards the backoff. If a load balancer has timed out a long
+      // request, a further pause would only delay the takeover.
       if (!isHeld) await pause(backoffMs(tries, Math.random()) - spentMs(), signal)
       restMs = Math.max(0, restMs - spentMs())
     }
   }
 }
 
-/** The TTL counts from before any wait, so much of it may have passed. A renewal starts it again. */
+/**
+ * Renews a new lease if a third of its TTL has already passed. That can happen because the TTL is
+ * counted from before any wait.
+ */
 async function refresh(
   sidecar: Sidecar,
   issued: IssuedLease,
@@ -124,7 +136,10 @@ export function isTemporary(error: unknown): error is LeaseError {
   return error instanceof LeaseError
 }
 
-/** Balancers and replicas report a lost response as 502, 503 or 504. */
+/**
+ * Whether the service may have granted the lease despite this error. Load balancers and replicas
+ * report a lost response as 502, 503 or 504.
+ */
 function mayBeGranted(error: LeaseError): boolean {
   if (!(error instanceof LeaseUnavailableError)) return false
   const { status, problem } = error

@@ -2,12 +2,12 @@
 export const MAX_BYTES = 64 * 1024
 
 /**
- * Reads the body of a response as text. Rejects with the reason of `ending` if that is aborted before
- * the body ends, and with a `RangeError` if the body is too long.
+ * Reads the body of a response as text. Rejects with the reason of `ending` if that is aborted
+ * before the body ends, and with a `RangeError` if the body is too long.
  *
- * The signal passed to `fetch` is not enough. In Node (undici 6 and 7) a request holds the controller
- * behind its signal only weakly. It may be collected once the head has arrived, and the body of a
- * silent server would then be awaited forever.
+ * The signal passed to `fetch` is not enough. In Node (undici 6 and 7) a request holds the
+ * controller behind its signal only weakly. That controller may be garbage-collected once the head
+ * has arrived. If the server then stalls, reading the body would never end.
  */
 export async function readText(response: Response, ending: AbortSignal): Promise<string> {
   // Node's types do not say what the chunks are.
@@ -39,7 +39,10 @@ export async function readText(response: Response, ending: AbortSignal): Promise
 /** How long to wait for the body of an error. */
 const ERROR_WITHIN_MS = 1_000
 
-/** The body of an error. Undefined if it does not arrive whole and soon, and empty if it is too long to be the proxy's. */
+/**
+ * Reads the body of an error response. Resolves to undefined if the body is missing, incomplete or
+ * late, and to an empty string if it is too long to come from the proxy.
+ */
 export async function readError(response: Response): Promise<string | undefined> {
   if (response.body === null) return undefined
   const late = new AbortController()

@@ -17,12 +17,12 @@ export type { LossReason, Problem } from './errors.ts'
 export type { ClientOptions, Lease, LeaseGroup, LeaseGroupTerms, LeaseTerms } from './types.ts'
 
 /**
- * A client of the lease service, for Node and browsers. It renews a lease in the background until the
- * lease is released or lost. Once a lease is lost, the client sends nothing more under it.
+ * A client of the lease service, for Node and browsers. It renews a lease in the background until
+ * the lease is released or lost. Once a lease is lost, the client sends nothing more under it.
  *
- * This alone does not make a write safe, because a process can be paused for any time between reading
- * the clock and the write's arrival. The token makes it safe, at the sidecar. The client lets a
- * worker notice early that it should stop.
+ * That alone does not make a write safe, because a process can pause for any length of time between
+ * checking its lease and the write's arrival. The write is safe because the sidecar checks its
+ * token. The client lets a worker notice early that it should stop.
  */
 export class FencingClient {
   readonly #sidecar: Sidecar
@@ -31,7 +31,7 @@ export class FencingClient {
   /**
    * `baseUrl` is the data port of the sidecar, such as `http://127.0.0.1:8080`.
    *
-   * @throws TypeError if it is more than an origin, such as a URL with a path, if
+   * @throws TypeError if `baseUrl` is more than an origin, such as a URL with a path, if
    *   `takeoverTimeout` is not a duration, or if `key` cannot be sent in a header.
    */
   constructor(baseUrl: string | URL, options: ClientOptions = {}) {
@@ -65,25 +65,28 @@ export class FencingClient {
   }
 
   /**
-   * Takes a lease, and renews it until it is released or lost. So release it; `withLease` and `await
-   * using` do this for you. In Node a lease does not keep the process alive.
+   * Acquires a lease, and renews it until it is released or lost. You must release the lease;
+   * `withLease` and `await using` do that for you. In Node a lease does not keep the process alive.
    *
-   * A `wait` of more than four minutes is split into several requests, and each of them joins the
-   * queue at its end.
+   * A `wait` of more than four minutes is split into several requests, and each of them starts at
+   * the back of the queue.
    *
-   * @throws LeaseHeldError, LeaseRequestError, LeaseUnavailableError; LeaseLostError if the lease was
-   *   over before its response arrived; the reason of `signal` if that is aborted.
+   * @throws LeaseHeldError if another worker still holds the scope when `wait` has passed.
+   * @throws LeaseRequestError if the service refuses the request with another 4xx status.
+   * @throws LeaseUnavailableError if the service does not respond, or responds with a 5xx status.
+   * @throws LeaseLostError if the lease was granted, but ended before it could be returned.
+   * @throws the reason of `terms.signal` if that signal is aborted.
    */
   acquire(terms: LeaseTerms): Promise<Lease> {
     return this.#acquire(terms)
   }
 
   /**
-   * Runs `work` under a lease, and releases the lease when `work` has returned or thrown. Returns the
-   * result of `work`.
+   * Runs `work` under a lease, and releases the lease when `work` has returned or thrown. Returns
+   * the result of `work`.
    *
-   * `work` is not stopped from outside. If it does more than call `lease.fetch`, it has to check
-   * `lease.signal`.
+   * Losing the lease does not interrupt `work`. If `work` does more than call `lease.fetch`, it has
+   * to check `lease.signal`.
    *
    * @throws whatever `acquire` or `work` throws.
    */
@@ -92,10 +95,11 @@ export class FencingClient {
   }
 
   /**
-   * Takes the leases of several scopes, or none. They are acquired in sorted order, so two workers never
-   * wait for each other.
+   * Acquires the leases of several scopes: either all of them, or none. They are acquired in sorted
+   * order, so that two workers which use this method cannot deadlock.
    *
-   * @throws like `acquire`; TypeError unless there are from 1 to 100 scopes.
+   * @throws whatever `acquire` throws.
+   * @throws TypeError unless there are from 1 to 100 scopes.
    */
   async acquireLeases(terms: LeaseGroupTerms): Promise<LeaseGroup> {
     return new HeldGroup(this.#sidecar, await acquireSorted(terms, (one) => this.#acquire(one)))
@@ -126,7 +130,7 @@ async function releaseAfter<Held extends Lease | LeaseGroup, T>(
   }
 }
 
-/** True in pages and their workers. */
+/** True in web pages and web workers. */
 function isBrowser(): boolean {
   return 'document' in globalThis || 'importScripts' in globalThis
 }

@@ -1,9 +1,12 @@
-/** The grammar of durations. It is here because the client imports nothing, and the proxy uses it too. */
+/**
+ * Parses durations. The proxy uses this parser too, but it lives here because the client imports
+ * nothing from other folders.
+ */
 
 export const UNITS = { h: 3_600_000, m: 60_000, s: 1000, ms: 1 } as const
 export const DAY_MS = 24 * UNITS.h
 
-/** A capital M alone is missing, because it can mean months. */
+/** A lone capital M is not accepted, because it can mean months. */
 const SPELLINGS: readonly (readonly [RegExp, number])[] = [
   [/^(ms|msecs?|milliseconds?)$/i, UNITS.ms],
   [/^(s|secs?|seconds?)$/i, UNITS.s],

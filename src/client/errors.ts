@@ -1,4 +1,7 @@
-/** The errors that can occur with a lease. Each has its own class, so that a program can tell them apart. */
+/**
+ * The errors that can occur with a lease. Each has its own class, so that a program can tell them
+ * apart.
+ */
 
 /** How the sidecar explains a refusal (RFC 9457). Members that do not apply are omitted. */
 export interface Problem {
@@ -9,10 +12,10 @@ export interface Problem {
   readonly detail?: string
   readonly requestId?: string
   readonly scope?: string
-  /** Who holds the scope of a lease that was refused. */
+  /** If a lease was refused: the name of the scope's current holder. */
   readonly holder?: string
   readonly token?: string
-  /** The stale scopes of a write to several. */
+  /** For a write with several scopes: those that caused the refusal. */
   readonly scopes?: readonly string[]
   /** The scope's mark. Only with `legacy: [marks-in-errors]`. */
   readonly highest?: string
@@ -46,7 +49,8 @@ export class LeaseHeldError extends LeaseError {
 }
 
 /**
- * - `expired`: by the clock of this process, its TTL passed before a renewal succeeded.
+ * Why a lease was lost.
+ * - `expired`: by the clock of this process, the TTL passed before a renewal succeeded.
  * - `over`: the service returned 410, because the lease had expired there or was released.
  * - `stale`: a write was refused, because the scope has a newer owner or the store was resumed.
  * - `superseded`: a newer owner aborted a write before it was sent completely.
@@ -62,7 +66,10 @@ const LOSSES: Readonly<Record<LossReason, string>> = {
   released: 'it was released',
 }
 
-/** This process no longer holds the lease and must stop working on its scope. The reason of `lease.signal`. */
+/**
+ * This process no longer holds the lease and must stop working on its scope. `lease.signal` is
+ * aborted with such an error as its reason.
+ */
 export class LeaseLostError extends LeaseError {
   override readonly name = 'LeaseLostError'
   /** The token's number. The seal is omitted, because it is secret and errors get logged. */
@@ -85,7 +92,10 @@ export class LeaseLostError extends LeaseError {
   }
 }
 
-/** The request is invalid (4xx). A duration may be out of range, or there is no lease service at this URL. */
+/**
+ * The service refused the request with a 4xx status. For example, a duration is out of range, or
+ * there is no lease service at this URL.
+ */
 export class LeaseRequestError extends LeaseError {
   override readonly name = 'LeaseRequestError'
   readonly status: number
@@ -98,7 +108,10 @@ export class LeaseRequestError extends LeaseError {
   }
 }
 
-/** There was no response, or a 5xx. The request may have taken effect. It can be tried again. */
+/**
+ * The service did not respond, or responded with a 5xx status. The request may have taken effect,
+ * and can be retried.
+ */
 export class LeaseUnavailableError extends LeaseError {
   override readonly name = 'LeaseUnavailableError'
   /** Undefined if there was no response. */

@@ -25,18 +25,24 @@ export function headersOf(
   if (sendScope || pairs.length > 1) {
     headers[SCOPE_HEADER] = pairs.map(({ scope }) => encodeScope(scope)).join(', ')
   }
-  // A sealed token is its own proof.
+  // A sealed token authorizes the write by itself, so only an unsealed token needs the key.
   if (key !== undefined && pairs.some(({ token }) => !token.includes('~')))
     headers[KEY_HEADER] = key
   return headers
 }
 
-/** Keys are checked early, because the error of `fetch` for an invalid header quotes its value. */
+/**
+ * Whether `text` can be sent as a key. Callers check this early, because the error that `fetch`
+ * throws for an invalid header would quote the key.
+ */
 export function isKey(text: string): boolean {
   return /^[ -~]+$/.test(text)
 }
 
-/** Whether an error's `Fencing-Result` reports a newer owner. It is a refusal only if `isFromProxy` says so. */
+/**
+ * Whether a response is an error whose `Fencing-Result` reports a newer owner. Such a response may
+ * still come from the API, so check `isFromProxy` before treating it as a refusal.
+ */
 export function isOvertaken(result: unknown, status: number): result is 'stale' | 'superseded' {
   return (result === 'stale' || result === 'superseded') && status >= 400
 }

@@ -63,7 +63,7 @@ export class HeldLease implements Lease {
     await this.release().catch(() => undefined)
   }
 
-  /** Only the first loss counts. */
+  /** Stops renewing the lease, and aborts `signal`. Later calls have no effect. */
   lose(why: LossReason, cause?: unknown): void {
     if (this.#lost.signal.aborted) return
     clearTimeout(this.#renewal)
@@ -123,8 +123,9 @@ export class HeldLease implements Lease {
 }
 
 /**
- * Repeats `release` until the service responds. Never rejects. Expiry is not enough: after an outage the
- * service restarts the TTL of every stored lease, which would block the scope for that long.
+ * Repeats `release` until the service responds, for up to an hour. Never rejects. Letting the lease
+ * expire is not enough: after an outage, the service restarts the TTL of every stored lease, so the
+ * scope would stay blocked for another TTL.
  */
 export async function releaseEventually(release: () => Promise<void>): Promise<void> {
   const lastAt = performance.now() + RELEASE_EVENTUALLY_MS

@@ -1,10 +1,11 @@
 /**
- * Reads the messages of released proxies, where their responses lack a field. No other code reads the proxy's
- * English. test/system/compat/clients.test.ts runs this against the releases.
+ * Parses the error messages of old proxies, whose responses lack a field with the same information.
+ * No other code in the client depends on the proxy's wording. test/system/compat/clients.test.ts
+ * runs this against the releases.
  */
 import { LeaseRequestError } from './errors.ts'
 
-/** How the releases without `retrySecret` refuse it. */
+/** The messages with which releases that do not support `retrySecret` refuse it. */
 const UNKNOWN_SECRET = [
   // The first build of 0.1.0
   'body must NOT have additional properties, and has "retrySecret".',

@@ -1,6 +1,7 @@
 /**
- * Tells the proxy's own errors from the API's. `Fencing-Result` is not enough: if observe mode or a `pass` setting forwards a
- * write, the API's response has the result that a refusal would have had. The signs below hold for every release.
+ * Tells the proxy's own errors from the API's. `Fencing-Result` is not enough: if observe mode or a
+ * `pass` setting forwards a write, the API's response carries the result that a refusal would have
+ * had. The checks below work with every release of the proxy.
  */
 import { parseJson } from './body.ts'
 import type { Problem } from './errors.ts'
@@ -15,7 +16,10 @@ export interface ErrorResponse {
   text(): Promise<string | undefined>
 }
 
-/** Reads the body only if the head cannot tell. */
+/**
+ * Whether the proxy itself produced this error. Reads the body only if the headers do not decide
+ * that.
+ */
 export async function isFromProxy(response: ErrorResponse): Promise<boolean> {
   const result = response.header('fencing-result')
   if (result === 'accepted') return false

@@ -18,7 +18,10 @@ export class Requests {
   readonly #pending = new Set<AbortController>()
   /** Aborts the bodies of responses that have begun. */
   readonly #bodies = new AbortController()
-  /** In some versions of Node, collecting a clone cancels the body of its original. */
+  /**
+   * Keeps each clone alive as long as its original. In some versions of Node, garbage-collecting a
+   * clone cancels the body of the original.
+   */
   readonly #clones = new WeakMap<Response, Response>()
   #isReadingRefusal = false
 
@@ -49,7 +52,7 @@ export class Requests {
     })
     this.#lost.signal.throwIfAborted()
     if (!isRefused) return response
-    // The loss does not wait for the explanation, which may arrive late.
+    // Report the loss before reading the refusal's body, which may arrive late.
     this.#isReadingRefusal = true
     lease.lose(result)
     const text = await readError(response)
@@ -64,7 +67,10 @@ export class Requests {
     return clone
   }
 
-  /** A single token may have been used for another scope. A refusal there does not end its lease. */
+  /**
+   * Returns the lease that a refusal ends, if any. The token of a single lease may have been sent
+   * to another scope, and a refusal there does not end the lease.
+   */
   #refusedIn({ headers }: Response): Held | undefined {
     const scopes = (headers.get('Fencing-Scope') ?? '').split(', ').map(decodeScope)
     const named = this.#leases.find(({ scope }) => scopes.includes(scope))

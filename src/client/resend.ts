@@ -8,14 +8,14 @@ import { pause, pollSockets } from './timers.ts'
 /** The `Retry-After` of a proxy that is stopping. */
 const RESEND_AFTER_MS = 1_000
 
-/** Shorter, because an attempt at a closed port sends no body. */
+/** Shorter than `RESEND_AFTER_MS`, because an attempt at a closed port sends no body. */
 const RECONNECT_AFTER_MS = 250
 
 type Body = Exclude<RequestInit['body'], undefined>
 
 /**
- * Like `send`, but repeats what a restart has refused. The wait ends when `init.signal` is aborted,
- * or when `checkLease` throws, which is called before each attempt.
+ * Like `send`, but repeats a request that was refused because the proxy is restarting. `checkLease`
+ * is called before each attempt. The attempts end when it throws, or when `init.signal` is aborted.
  */
 export async function sendThroughRestart(
   send: typeof fetch,
@@ -28,7 +28,7 @@ export async function sendThroughRestart(
   const attempt = body === null ? init : { ...init, body }
   for (;;) {
     // The proxy may have closed an idle connection during the caller's synchronous work. `fetch`
-    // would still use it, and fail with an error that proves nothing.
+    // would still use it, and fail with an error that does not prove that the request was unsent.
     await pollSockets()
     checkLease()
     init.signal.throwIfAborted()
@@ -46,13 +46,13 @@ export async function sendThroughRestart(
 }
 
 /**
- * The body as it is now, because the caller may change it as soon as `fetch` has been called.
- * Undefined for a stream, and for anything else that might be readable only once.
+ * Takes a snapshot of the body, because the caller may change it as soon as `fetch` has been
+ * called. Undefined for a stream, and for anything else that might be readable only once.
  */
 function copyOf(body: Body): Body | undefined {
   if (body === null || typeof body === 'string' || body instanceof Blob) return body
   if (body instanceof ArrayBuffer) return body.slice(0)
-  // This keeps a `Buffer` a `Buffer`, whose own `slice` would not copy.
+  // This copies a `Buffer` and keeps its type. The `slice` method of `Buffer` would not copy.
   if (body instanceof Uint8Array) return Uint8Array.prototype.slice.call(body)
   if (ArrayBuffer.isView(body))
     return new Uint8Array(body.buffer, body.byteOffset, body.byteLength).slice()
@@ -65,7 +65,10 @@ function copyOf(body: Body): Body | undefined {
   return undefined
 }
 
-/** The API cannot forge this: the proxy removes all `Fencing-` headers from its responses. */
+/**
+ * Whether a stopping proxy refused the request. The API cannot forge the header, because the proxy
+ * removes all `Fencing-` headers from the API's responses.
+ */
 function isRefusedByStop({ status, headers }: Response): boolean {
   return status === 503 && headers.get('Fencing-Stopping') === 'true'
 }

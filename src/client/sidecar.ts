@@ -22,7 +22,10 @@ export interface IssuedLease {
   readonly scope: string
   readonly token: string
   readonly ttlMs: number
-  /** When it ends, by `performance.now()`. Counted from before the request, so the service ends it later. */
+  /**
+   * When the lease ends, by `performance.now()`. The TTL is counted from before the request was
+   * sent, so the lease ends here earlier than at the service.
+   */
   readonly until: number
 }
 
@@ -35,10 +38,16 @@ export interface SidecarSettings extends HeaderSettings {
 
 export const DEFAULT_PREFIX = '/_fencing'
 
-/** How long `retrySecret` is left out after a proxy has refused it. The proxy may be upgraded meanwhile. */
+/**
+ * How long `retrySecret` is left out after a proxy has refused it. The proxy may be upgraded
+ * meanwhile.
+ */
 const OMIT_SECRET_MS = 60_000
 
-/** Short, because the request keeps a process alive that was told to stop. */
+/**
+ * The timeout of `cancel`. It is short, because the request keeps alive a process that was told to
+ * stop.
+ */
 const CANCEL_TIMEOUT_MS = 2_000
 
 /** Sends a client's requests to its sidecar and interprets the responses. */
@@ -46,8 +55,8 @@ export class Sidecar {
   readonly #settings: SidecarSettings
   readonly #leases: string
   /**
-   * Keeps the signals of a request alive for as long as its response's body. In Node 20, `AbortSignal.any`
-   * holds its sources weakly, and a timeout signal that is collected never fires.
+   * Keeps the signals of a request alive for as long as its response's body. In Node 20,
+   * `AbortSignal.any` holds its sources weakly, and a timeout signal that is collected never fires.
    */
   readonly #signals = new WeakMap<object, unknown>()
   #omitSecretUntil = 0
@@ -57,7 +66,10 @@ export class Sidecar {
     this.#leases = `${settings.base.origin}${settings.prefix}/leases`
   }
 
-  /** False if the proxy is known to be of a release without `retrySecret`. */
+  /**
+   * Whether a repeated request gets the same lease. False for `OMIT_SECRET_MS` after the proxy has
+   * refused `retrySecret`.
+   */
   get replaysGrants(): boolean {
     return performance.now() >= this.#omitSecretUntil
   }
@@ -109,7 +121,10 @@ export class Sidecar {
     return this.#delete(scope, `/${encodeURIComponent(id)}`, renewalTimeoutMs(ttlMs))
   }
 
-  /** Ends a request, or the lease that it got. Like `release` otherwise. */
+  /**
+   * Cancels the request with this `retrySecret`, or releases the lease that it was granted.
+   * Resolves and rejects like `release`.
+   */
   async cancel(scope: string, retrySecret: string): Promise<void> {
     const path = `/${retrySecret}?${new URLSearchParams({ scope }).toString()}`
     if (this.replaysGrants) await this.#delete(scope, path, CANCEL_TIMEOUT_MS)
@@ -143,8 +158,8 @@ export class Sidecar {
     const headers = new Headers(init.headers ?? given.headers)
     for (const [name, value] of Object.entries(this.headersOf(leases))) headers.set(name, value)
     const own = init.signal ?? given.signal
-    // `fetch` leaves a listener on its signal until garbage is collected. A signal that lives as long
-    // as the lease would gather thousands of them, so each request gets a new one.
+    // `fetch` leaves a listener on its signal until garbage is collected. A signal that lives as
+    // long as the lease would gather thousands of them, so each request gets a new one.
     const signal = AbortSignal.any(own ? [...signals, own] : [...signals])
     const request = {
       ...init,
@@ -173,8 +188,8 @@ export class Sidecar {
     body?: object,
   ): Promise<HttpResponse> {
     const { fetch, key } = this.#settings
-    // The timer and the caller's signal hold this controller. `AbortSignal.any` and
-    // `AbortSignal.timeout` would hold theirs only weakly.
+    // The timer and the caller's signal keep this controller from being garbage-collected.
+    // `AbortSignal.any` and `AbortSignal.timeout` would keep only weak references.
     const ending = new AbortController()
     const onAbort = () => ending.abort(signal?.reason)
     const onTimeout = () =>
@@ -251,7 +266,7 @@ function refuse({ status, body }: HttpResponse, scope: string): never {
   throw new LeaseRequestError(scope, status, problemOf(body))
 }
 
-/** The response does not come from a lease service. */
+/** The error for a response that does not come from a lease service. */
 function unusable(scope: string, status: number): LeaseUnavailableError {
   return new LeaseUnavailableError(
     scope,

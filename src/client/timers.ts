@@ -44,13 +44,13 @@ export function pause(ms: number, signal: AbortSignal | undefined): Promise<void
 }
 
 /**
- * Lets Node handle what has arrived on its sockets. It uses no timer, because a user's tests may
- * have replaced those. Browsers watch their sockets in another thread.
+ * Lets Node process the pending events of its sockets. Uses no timer, because a user's tests may
+ * use fake timers. Browsers do not need this, because they watch their sockets in another thread.
  */
 export async function pollSockets(): Promise<void> {
   if (!('process' in globalThis) || typeof MessageChannel !== 'function') return
-  // The first message may arrive in the current poll of the event loop, and the second before the
-  // other events of the next poll.
+  // A complete poll of the event loop takes three messages. The first may arrive in the current
+  // poll, and the second ahead of the other events of the next poll.
   for (let messages = 0; messages < 3; messages++) await passMessage()
 }
 

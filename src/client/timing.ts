@@ -20,19 +20,27 @@ export function periodOf(value: unknown): number | undefined {
   return typeof value === 'string' ? parsePeriod(value) : undefined
 }
 
-/** The milliseconds in a duration such as `500ms`, `1.5s` or `1m30s`; undefined if it is not one. */
+/**
+ * The milliseconds in a duration such as `500ms`, `1.5s` or `1m30s`; undefined if it is not one.
+ */
 export function parseDuration(text: string): number | undefined {
   const ms = periodOf(text)
   return ms === undefined ? undefined : Math.min(ms, MAX_TIMEOUT_MS)
 }
 
-/** Spells a duration as every release of the proxy reads it. Other text stays, for the proxy to refuse. */
+/**
+ * Converts a duration to a form that every release of the proxy accepts. Invalid text is returned
+ * unchanged, so that the proxy refuses it.
+ */
 export function portableDuration(text: string | undefined): string | undefined {
   const ms = periodOf(text)
   return ms === undefined ? text : `${ms}ms`
 }
 
-/** `Retry-After`, which is in seconds. One second if it is missing or a date, since clocks may differ. */
+/**
+ * Converts `Retry-After` from seconds to ms. Returns one second if the header is missing or is a
+ * date, because clocks may differ.
+ */
 export function parseRetryAfterMs(header: string | null): number {
   return header !== null && /^\d{1,9}$/.test(header) ? Number(header) * 1000 : 1000
 }
@@ -46,22 +54,29 @@ export function renewAfterMs(ttlMs: number, random: number): number {
 }
 
 /**
- * The time from a failed request to the next try: an eighth of the TTL, less up to a half. It is at
- * most a second, or a lease could expire although its proxy has been back for a while.
+ * The time from a failed request to the next try: an eighth of the TTL, randomly reduced by up to
+ * half. It is capped at one second, because a lease could otherwise expire although its proxy has
+ * been back for a while.
  */
 export function retryAfterMs(ttlMs: number, random: number): number {
   return Math.min(ttlMs / 8, 1_000) * (1 - random / 2)
 }
 
-/** How long a renewal waits for its response. If the response is lost, there is time for two more tries. */
+/**
+ * How long a renewal waits for its response. If the response is lost, there is time for two more
+ * tries.
+ */
 export function renewalTimeoutMs(ttlMs: number): number {
   return Math.min(ttlMs / 6, RESPONSE_TIMEOUT_MS)
 }
 
-/** Node's `fetch` gives up after 300 s without a response. */
+/** The longest `wait` of one request. Node's `fetch` gives up after 300 s without a response. */
 export const LONGEST_WAIT_MS = 240_000
 
-/** The pause after `failures` failed requests in a row. It doubles from 100 ms to 2 s, less up to a half. */
+/**
+ * The pause after `failures` failed requests in a row. It doubles from 100 ms to 2 s, and is
+ * randomly reduced by up to half.
+ */
 export function backoffMs(failures: number, random: number): number {
   return Math.min(50 * 2 ** failures, 2_000) * (1 - random / 2)
 }
