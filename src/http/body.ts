@@ -16,13 +16,13 @@ export function discardBody(req: IncomingMessage, res: ServerResponse): void {
   const { socket } = req
   const keep = !chunked && length <= WORTH_READING && req.headers.expect === undefined
   if (!keep) res.shouldKeepAlive = false
-  // Avoids 'finish', which Node also listens for. Once V8 has seen long-lived arrays of two
-  // listeners, it allocates new ones in the old generation. That retains the whole request until a
-  // full garbage collection.
+  // Listen for 'close', because Node already has a listener for 'finish'. Once V8 has seen
+  // long-lived arrays of two listeners, it allocates new ones in the old generation. That retains
+  // the whole request until a full garbage collection.
   res.once('close', () => {
     req.resume()
     if (!keep) return
-    // Most bodies were read together with the head, and are parsed by then.
+    // Most bodies arrive together with the head, and are parsed before this callback runs.
     setImmediate(() => {
       if (socket.destroyed || req.complete) return
       const timer = setTimeout(() => socket.destroy(), LINGER_MS)

@@ -1,13 +1,13 @@
 /**
  * Identifies the sender of a request, for the log and for the names of lease holders.
  *
- * A proxy in front of this one appends its client's address to `X-Forwarded-For` or `Forwarded` (RFC
- * 7239). Both are read from right to left, while the reporting hop is trusted. Earlier entries may be
- * forged.
+ * A proxy in front of this one appends its client's address to `X-Forwarded-For` or `Forwarded`
+ * (RFC 7239). Both are read from right to left, while the reporting hop is trusted. Earlier entries
+ * may be forged.
  *
- * Most proxies append to one of the two headers and forward the other unchanged. A client could forge
- * its address in the header that its proxy ignores. So if both are present, they must agree. A client
- * can then hide its address, but cannot assume another's.
+ * Most proxies append to one of the two headers and forward the other unchanged. A client could
+ * forge its address in the header that its proxy ignores. So if both are present, they must agree.
+ * A client can then hide its address, but cannot assume another's.
  */
 import type { IncomingMessage } from 'node:http'
 import { BlockList, SocketAddress, isIP, type Socket } from 'node:net'
@@ -24,7 +24,7 @@ interface Peer {
 /** The setting `trustedProxies`, compiled. */
 interface Trust {
   readonly source: readonly string[]
-  /** Undefined if there are none, because even an empty BlockList is slow to check. */
+  /** Undefined if no address is trusted, because even an empty BlockList is slow to check. */
   readonly networks: BlockList | undefined
   readonly sockets: boolean
 }
@@ -34,7 +34,10 @@ export class Clients {
   readonly #peers = new WeakMap<Socket, Peer>()
   #compiled: Trust | undefined
 
-  /** `trustedProxies` are IP addresses and networks; `unix:` stands for every client of a Unix socket. */
+  /**
+   * `trustedProxies` are IP addresses and networks; `unix:` stands for every client of a Unix
+   * socket.
+   */
   constructor(trustedProxies: () => readonly string[]) {
     this.#trustedProxies = trustedProxies
   }
@@ -50,8 +53,8 @@ export class Clients {
   }
 
   /**
-   * Returns the peer of a connection, and caches it. The first call must come while the connection is
-   * open, because Node forgets the certificate when it closes.
+   * Returns the peer of a connection, and caches it. The first call must come while the connection
+   * is open, because Node forgets the certificate when it closes.
    */
   peerOf(socket: Socket): Peer {
     let peer = this.#peers.get(socket)
@@ -63,7 +66,9 @@ export class Clients {
     return peer
   }
 
-  /** The cost grows with the length of the headers, so call this only for requests that are logged. */
+  /**
+   * The cost grows with the length of the headers, so call this only for requests that are logged.
+   */
   of(req: IncomingMessage): Client {
     return {
       remote: this.#addressOf(req),
@@ -85,7 +90,10 @@ export class Clients {
     return own === undefined ? identity : shortened(`${identity} (${own})`)
   }
 
-  /** The address of the connection, if the request has a forwarding header that is ignored for that reason. */
+  /**
+   * Returns the peer's address if the request has a forwarding header, but the peer is not a
+   * trusted proxy. The header is then ignored.
+   */
   unlistedProxyOf({ socket, headers }: IncomingMessage): string | undefined {
     if (headers['x-forwarded-for'] === undefined && headers.forwarded === undefined)
       return undefined
@@ -130,8 +138,8 @@ const UNIX = 'unix:'
 
 /**
  * The remote address of a connection. A Unix socket is `unix:`, as in nginx, so an upstream that
- * trusts Unix sockets can also trust the preceding hop. IPv4-mapped addresses (::ffff:127.0.0.1) are
- * unmapped, because many upstreams do not recognize them.
+ * trusts Unix sockets can also trust the preceding hop. IPv4-mapped addresses (::ffff:127.0.0.1)
+ * are unmapped, because many upstreams do not recognize them.
  */
 export function peerAddress({ remoteAddress, localAddress, destroyed }: Socket): string {
   if (remoteAddress !== undefined) return remoteAddress.replace(/^::ffff:(?=.*\.)/, '')
@@ -140,9 +148,9 @@ export function peerAddress({ remoteAddress, localAddress, destroyed }: Socket):
 }
 
 /**
- * The identity in a verified client certificate: its SPIFFE ID, else its common name, else its first
- * DNS name. The fingerprint is the fallback, because a client without an identity could choose any
- * holder name. Undefined without a verified certificate.
+ * The identity in a verified client certificate: its SPIFFE ID, else its common name, else its
+ * first DNS name. The fingerprint is the fallback, because a client without an identity could
+ * choose any holder name. Undefined without a verified certificate.
  */
 function identityOf(socket: Socket): string | undefined {
   if (!isTls(socket) || !socket.authorized) return undefined
@@ -157,7 +165,10 @@ function identityOf(socket: Socket): string | undefined {
   return shortened(names.find((name) => name.trim() !== '') ?? fingerprint256)
 }
 
-/** Replaces invisible and formatting characters with spaces. The setting `clients` matches the result, so keep this rule. */
+/**
+ * Replaces invisible and formatting characters with spaces. Do not change this rule: the identities
+ * in the setting `clients` are compared with its result.
+ */
 function visible(name = ''): string {
   return name.replace(/[\p{C}\p{Z}]/gu, ' ')
 }
@@ -172,7 +183,9 @@ function shortened(name: string): string {
 /** No real chain of proxies is longer. */
 const MAX_HOPS = 32
 
-/** The addresses in a forwarding header, last hop first. An item without an address is `undefined`. */
+/**
+ * The addresses in a forwarding header, last hop first. An item without an address is `undefined`.
+ */
 function chainIn(
   header: string | string[] = '',
   read: (item: string) => string | undefined,
@@ -184,8 +197,8 @@ function chainIn(
 /** The client address in an element of `Forwarded`. Undefined if the element is malformed. */
 function forwardedFor(element: string): string | undefined {
   const pairs = [...element.matchAll(FORWARDED_PAIR)]
-  // The caller also splits at a comma within quotes. The remainder then has an unbalanced quote, and
-  // is rejected.
+  // The caller also splits at a comma within quotes. The remainder then has an unbalanced quote,
+  // and is rejected.
   if (pairs.map(([pair]) => pair).join('') !== element) return undefined
   const [client, ...more] = pairs.filter(([, name]) => name?.toLowerCase() === 'for')
   return more.length > 0 ? undefined : addressIn(client?.[2] ?? client?.[3] ?? '')
@@ -194,8 +207,8 @@ function forwardedFor(element: string): string | undefined {
 const FORWARDED_PAIR = /(?:^|;)[ \t]*([\w-]+)=(?:"([^"\\]*)"|([^\s";\\]+))[ \t]*(?=;|$)/gy
 
 /**
- * The address in `192.0.2.1`, `192.0.2.1:4711`, `2001:db8::1` or `[2001:db8::1]:4711`. Undefined for
- * anything else, such as `unknown` or `_hidden`.
+ * The address in `192.0.2.1`, `192.0.2.1:4711`, `2001:db8::1` or `[2001:db8::1]:4711`. Undefined
+ * for anything else, such as `unknown` or `_hidden`.
  */
 function addressIn(node: string): string | undefined {
   const [, ipv6, ipv4] =

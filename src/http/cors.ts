@@ -1,10 +1,11 @@
 /**
  * CORS for the pages in `cors.origins` (Fetch Standard, "CORS protocol").
  *
- * Such a page can read all responses of the proxy itself. It can also send fencing headers, which a legacy
- * upstream would not allow. So the proxy responds to those preflights, and shares the upstream's responses to
- * those requests. Otherwise a write would land while the page saw a network error. For all other requests,
- * the upstream's own policy applies.
+ * Such a page can read all responses of the proxy itself. It can also send fencing headers, which a
+ * legacy upstream would not allow. So for requests with such headers, the proxy responds to the
+ * preflight itself, and lets the page read the upstream's response. Otherwise a write would be
+ * applied while the page saw a network error. For all other requests, the upstream's own policy
+ * applies.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { listItems } from './headers.ts'
@@ -19,7 +20,10 @@ interface Page {
   readonly sentFencingHeader: boolean
 }
 
-/** Responses are written in many places that know no settings, so the response carries the decision. */
+/**
+ * The key under which a response stores its `Page`. Responses are written in many places that have
+ * no access to the settings.
+ */
 const PAGE = Symbol('page')
 type Response = ServerResponse & { [PAGE]?: Page }
 
@@ -73,7 +77,10 @@ export function ownCorsHeaders(res: Response): readonly string[] {
   return page === undefined ? NONE : [...allowing(page), 'Access-Control-Expose-Headers', EXPOSED]
 }
 
-/** The CORS headers to add to a response of the upstream, whose headers have these lower-case `names`. */
+/**
+ * The CORS headers to add to a response of the upstream, whose headers have these lower-case
+ * `names`.
+ */
 export function addedCorsHeaders(res: Response, names: readonly string[]): readonly string[] {
   const page = res[PAGE]
   if (page?.sentFencingHeader !== true) return NONE
@@ -83,7 +90,10 @@ export function addedCorsHeaders(res: Response, names: readonly string[]): reado
   return [...allowed, 'Access-Control-Expose-Headers', EXPOSED]
 }
 
-/** A browser takes a repeated `Access-Control-Allow-Credentials` for a refusal. */
+/**
+ * Returns the headers that allow a page's origin. Does not repeat
+ * `Access-Control-Allow-Credentials`, because a browser treats a repeated one as a refusal.
+ */
 function allowing({ origin }: Page, hasCredentialsHeader = false): string[] {
   const credentials = hasCredentialsHeader ? NONE : ['Access-Control-Allow-Credentials', 'true']
   return ['Access-Control-Allow-Origin', origin, ...credentials, 'Vary', 'Origin']

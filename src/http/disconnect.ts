@@ -2,8 +2,8 @@ import type { Socket } from 'node:net'
 
 /**
  * A FIN does not show whether the client has disconnected or only half-closed. A half-close comes
- * right after the request (`nc -N`); a disconnect comes later. So a FIN within this time counts as a
- * half-close, and the client gets its response.
+ * right after the request (`nc -N`); a disconnect comes later. So a FIN within this time counts as
+ * a half-close, and the client gets its response.
  */
 const HALF_CLOSE_MS = 2
 

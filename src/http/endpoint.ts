@@ -26,7 +26,9 @@ export interface EndpointReport {
   reject(problem: Problem): void
 }
 
-/** Node's client would send its body again after a second 100. */
+/**
+ * The responses that have sent a 100. Node's client would send its body again after a second one.
+ */
 const continued = new WeakSet<ServerResponse>()
 
 /** Sends the 100 that a client waits for, once. HTTP/1.0 has none (RFC 9110, 10.1.1). */

@@ -1,7 +1,7 @@
 /**
- * Refuses what Node's HTTP parser accepts but a proxy must not. If two servers can disagree on where
- * a request ends, a client can smuggle a second, unfenced request past the proxy. So the head is
- * checked strictly against RFC 9112, and the forwarded message is reframed.
+ * Refuses what Node's HTTP parser accepts but a proxy must not. If two servers can disagree on
+ * where a request ends, a client can smuggle a second, unfenced request past the proxy. So the head
+ * is checked strictly against RFC 9112, and the forwarded message is reframed.
  */
 import type { RequestHeaders } from './headers.ts'
 import { authorityOf } from './target.ts'
@@ -20,8 +20,9 @@ export type HeadProblem = {
 
 /**
  * A request with more headers is refused. The parser is configured to keep all headers, because by
- * default Node 20 drops those beyond about 1000 and still frames by them (CVE-2026-58044). The limit
- * is well below what upstreams accept, and leaves room for the headers that the proxy adds.
+ * default Node 20 drops those beyond about 1000 but still uses them to frame the body
+ * (CVE-2026-58044). The limit is well below what upstreams accept, and leaves room for the headers
+ * that the proxy adds.
  */
 export const MAX_HEADERS = 256
 
@@ -56,7 +57,8 @@ export function checkHead(
   }
   const twin = headers.framingTwin
   if (twin !== undefined) {
-    // Dropping the header is not enough: its sender is either an attacker or would be misunderstood.
+    // Dropping the header is not enough: its sender is either an attacker or would be
+    // misunderstood.
     return bad(`Some servers read ${twin} as a header that frames the request. Leave it out.`)
   }
   return checkHost(httpVersion, target, headers) ?? checkFraming(httpVersion, headers)

@@ -8,9 +8,15 @@
 export class RequestHeaders {
   /** Alternating names and values: the shape of `IncomingMessage.rawHeaders`. */
   readonly raw: readonly string[]
-  /** The names in lower case, in order. A list, because searching a dozen is cheaper than building a map. */
+  /**
+   * The names in lower case, in order. A list, because searching a dozen is cheaper than building a
+   * map.
+   */
   readonly names: readonly string[]
-  /** Names with characters other than letters, digits and hyphens. They are rare, and include all twins. */
+  /**
+   * Names with characters other than letters, digits and hyphens. They are rare, and include all
+   * twins.
+   */
   readonly #oddNames: readonly string[]
   #connectionOptions: ReadonlySet<string> | undefined
 
@@ -21,7 +27,10 @@ export class RequestHeaders {
     this.#oddNames = names.every(isPlainName) ? NONE : names.filter((name) => !isPlainName(name))
   }
 
-  /** Every value of the header `name` (lower case), in order; empty if the request has no such header. */
+  /**
+   * Every value of the header `name` (lower case), in order; empty if the request has no such
+   * header.
+   */
   all(name: string): readonly string[] {
     let at = this.names.indexOf(name)
     if (at === -1) return NONE
@@ -115,7 +124,9 @@ const HOP_BY_HOP = new Set([
   'upgrade',
 ])
 
-/** Headers that only this proxy may send to the next hop. */
+/**
+ * The names, reduced by `bareName`, of the headers that only this proxy may send to the next hop.
+ */
 const BARE_FRAMING_NAMES = new Set(
   [...HOP_BY_HOP, 'content-length', 'expect', 'host', 'http2-settings'].map(bareName),
 )
@@ -144,7 +155,7 @@ export function endToEnd(
   return kept.filter((_, i) => !named.includes((kept[i - (i % 2)] as string).toLowerCase()))
 }
 
-/** Nearly every message has one of these values. They name no header. */
+/** The values of `Connection` in nearly every message. They list no further header to remove. */
 const USUAL_CONNECTION = new Set(['keep-alive', 'Keep-Alive', 'close'])
 const NO_OPTIONS: ReadonlySet<string> = new Set()
 
@@ -154,7 +165,7 @@ function connectionOptions(values: readonly string[]): ReadonlySet<string> {
     : new Set(listItems(values))
 }
 
-/** Whether servers reject a `Host` that they do not know with this status. */
+/** Whether this is a status with which servers reject an unknown `Host`. */
 export function mayRejectHost(status: number): boolean {
   return status === 400 || status === 403 || status === 421
 }

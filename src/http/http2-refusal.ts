@@ -1,9 +1,10 @@
 /**
- * Refuses a client that speaks HTTP/2 with prior knowledge (RFC 9113, 3.3). It cannot read an HTTP/1
- * response, and a gRPC client reconnects without end unless its call gets a status. So each request gets
- * an HTTP/2 response.
+ * Refuses a client that speaks HTTP/2 with prior knowledge (RFC 9113, 3.3). It cannot read an
+ * HTTP/1 response, and a gRPC client reconnects without end unless its call gets a status. So each
+ * request gets an HTTP/2 response.
  *
- * Why not node:http2: it would expose a second protocol stack to every client, for one fixed response.
+ * Why not node:http2: it would expose a second protocol stack to every client, for one fixed
+ * response.
  */
 import type { Duplex } from 'node:stream'
 
@@ -16,7 +17,10 @@ const TYPE = { data: 0, headers: 1, settings: 4, goAway: 7 }
 const FLAG = { ack: 1, endStream: 1, endHeaders: 4 }
 const ERROR = { none: 0, http11Required: 13 }
 
-/** `application/grpc` as text and in HPACK's Huffman code. The first call of a connection has one of them. */
+/**
+ * `application/grpc` as text and in HPACK's Huffman code. The first gRPC call on a connection
+ * contains one of the two.
+ */
 const GRPC_TYPES = [Buffer.from('application/grpc'), Buffer.from('1d75d0620d263d4c4d6564', 'hex')]
 
 const GRPC_UNIMPLEMENTED = headerBlock({
@@ -30,7 +34,10 @@ const VERSION_NOT_SUPPORTED = headerBlock({
   'content-type': 'application/problem+json',
 })
 
-/** Responds with the JSON `problem`, and ends the connection. `received` is what has followed the preface. */
+/**
+ * Responds with the JSON `problem`, and ends the connection. `received` is what has followed the
+ * preface.
+ */
 export function refuseHttp2(socket: Duplex, received: Buffer, problem: string): void {
   let input = Buffer.alloc(0)
   const end = (...frames: Buffer[]) => {
@@ -56,7 +63,10 @@ export function refuseHttp2(socket: Duplex, received: Buffer, problem: string): 
   onData(received)
 }
 
-/** So many responses fit into the initial flow-control window. The client repeats later requests. */
+/**
+ * The most requests that get a response. This many responses fit into the initial flow-control
+ * window. The client retries later requests.
+ */
 const MAX_STREAMS = 100
 
 /** The streams that have a complete HEADERS frame, in order. */
@@ -104,7 +114,10 @@ function frame(
   return Buffer.concat([header, payload])
 }
 
-/** A table size of 0, and then literals (RFC 7541, 6.3 and 6.2.2). Each text must be under 127 bytes. */
+/**
+ * Encodes headers in HPACK: a table size of 0, and then literals (RFC 7541, 6.3 and 6.2.2). Each
+ * name and value must be under 127 bytes.
+ */
 function headerBlock(headers: Readonly<Record<string, string>>): Buffer {
   const literal = (text: string) => String.fromCharCode(text.length) + text
   const fields = Object.entries(headers).map(

@@ -1,7 +1,7 @@
 /**
- * Released versions accept unknown keys in some queries and bodies, such as a cache buster, and programs rely on
- * that. Such input has no effect, and the response header `Fencing-Ignored` names it. The log has only
- * the endpoint, because a key can be a credential.
+ * Released versions accept unknown keys in some queries and bodies, such as a cache buster, and
+ * programs rely on that. Such input has no effect, and the response header `Fencing-Ignored` lists
+ * it. The log records only the endpoint, because a key can be a credential.
  */
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import type { Log } from '../base/log.ts'

@@ -1,4 +1,7 @@
-/** How the lease API and the admin API read requests. They name each input that they do not honour. */
+/**
+ * Request parsing for the lease API and the admin API. Both tell the client about input that they
+ * refuse or ignore.
+ */
 import type { FastifyInstance, FastifyRequest, FastifySchemaValidationError } from 'fastify'
 import type { Log } from '../base/log.ts'
 import { encodingOf } from '../base/text-file.ts'
@@ -12,7 +15,7 @@ export function objectSchema<const P extends Record<string, object>>(
   return { type: 'object', additionalProperties: false, required, properties } as const
 }
 
-/** The same, but unknown keys are only reported. See `ignored-input.ts`. */
+/** Like `objectSchema`, but unknown keys are ignored and reported. See `ignored-input.ts`. */
 export function openSchema<const P extends Record<string, object>>(
   properties: P,
   required: readonly (keyof P & string)[] = [],
@@ -25,8 +28,8 @@ export const NO_INPUT = objectSchema({})
 export const SEND_JSON = 'Send it as JSON, with Content-Type: application/json'
 
 /**
- * Makes `app` read JSON bodies. A missing or empty body counts as `{}`. Other media types are refused even if
- * they contain JSON, because any web page can send those without a CORS preflight.
+ * Makes `app` read JSON bodies. A missing or empty body counts as `{}`. Other media types are
+ * refused even if they contain JSON, because any web page can send those without a CORS preflight.
  */
 export function acceptJson(app: FastifyInstance, log: Log): void {
   app.removeAllContentTypeParsers()
@@ -57,7 +60,8 @@ function parseBody(request: FastifyRequest, bytes: Buffer): unknown {
   const text = exact ?? bytes.toString()
   try {
     const value = JSON.parse(text) as { scope?: unknown } | null
-    // Replacement characters do no harm in a holder's name, but could give two scopes the same name.
+    // Replacement characters do no harm in a holder's name, but could give two scopes the same
+    // name.
     if (exact === undefined && typeof value?.scope === 'string' && value.scope.includes('\uFFFD'))
       return invalid('scope is not valid UTF-8')
     const key = repeatedKey(text)
@@ -81,7 +85,10 @@ function decode(bytes: Buffer, encoding: string): string | undefined {
   }
 }
 
-/** `JSON.parse` keeps only the last value. No known key is nested, so depth does not matter. */
+/**
+ * Returns the first repeated key, because `JSON.parse` silently keeps only its last value. Ignores
+ * nesting, because no known key is nested.
+ */
 function repeatedKey(json: string): string | undefined {
   const keys = new Set<string>()
   for (const [, literal = '', colon] of json.matchAll(/("(?:[^"\\]|\\.)*")\s*(:)?/g)) {

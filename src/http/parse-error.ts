@@ -6,7 +6,7 @@ import type { Problem } from './problems.ts'
 export interface ParseError extends NodeJS.ErrnoException {
   /** A fixed text from llhttp, without any of the input. */
   readonly reason?: string
-  /** The last read, and the position of the error in it. */
+  /** The last chunk read from the socket. `bytesParsed` is the position of the error in it. */
   readonly rawPacket?: Buffer
   readonly bytesParsed?: number
 }
@@ -23,7 +23,7 @@ export const HTTP2: Unparsed = {
   detail: 'The client speaks HTTP/2 or gRPC, but this port speaks only HTTP/1.1 and HTTP/1.0.',
 }
 
-/** Undefined if the connection has failed, and not the request. */
+/** Returns undefined if the error concerns the connection rather than the request. */
 export function explainParseError(error: ParseError, maxHeaderBytes: number): Unparsed | undefined {
   const { code = '', reason = code, rawPacket } = error
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT') {
@@ -45,7 +45,10 @@ export function explainParseError(error: ParseError, maxHeaderBytes: number): Un
   return unknownMethod(error) ?? { problem: 'bad-request', detail }
 }
 
-/** What the last read shows of a head that could not be parsed. It has no other use than to find the sender. */
+/**
+ * Guesses the method and header names of an unparsable head from the last chunk read. Use the
+ * result only to help identify the sender.
+ */
 export function readBrokenHead({ rawPacket }: ParseError) {
   const [head = ''] = (rawPacket?.toString('latin1') ?? '').split('\r\n\r\n', 1)
   return {

@@ -3,7 +3,10 @@ import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import type { Clients } from './client.ts'
 
-/** What a request presents. It does not contain the key itself, so replicas can pass it on. */
+/**
+ * The credentials of a request. They contain only a digest of the key, so replicas can pass them
+ * on.
+ */
 export interface Credentials {
   /** The SHA-256 of `Fencing-Key`, in base64url. */
   readonly keyDigest?: string | undefined
@@ -12,7 +15,7 @@ export interface Credentials {
 }
 
 export function credentialsOf(req: IncomingMessage, clients: Clients): Credentials {
-  // Node joins repeated headers with ", ", which is part of no key.
+  // Node joins repeated headers with ", ", which no valid key contains.
   const key = req.headers['fencing-key']?.toString()
   return {
     keyDigest: key === undefined ? undefined : digestOf(key),
@@ -70,7 +73,9 @@ export class Permissions {
     return denied && { ...denied, detail: explain(credentials, clients) }
   }
 
-  /** A request can belong to several clients: to one by its key, and to another by its certificate. */
+  /**
+   * A request can belong to several clients: to one by its key, and to another by its certificate.
+   */
   #authenticate({ keyDigest, identity }: Credentials): Client[] {
     const given = keyDigest === undefined ? undefined : Buffer.from(keyDigest)
     return this.#clients.filter(({ certificate, digests }) =>

@@ -24,16 +24,22 @@ interface Entry {
   readonly retryAfter?: number
   /** The supported methods, which a 405 has to name (RFC 9110, 15.5.6). */
   readonly allow?: string
-  /** The response closes the connection, so that a load balancer can send the client to another replica. */
+  /**
+   * The response closes the connection, so that a load balancer can send the client to another
+   * replica.
+   */
   readonly closes?: true
   readonly contentType?: string
 }
 
-/** A refusal's response, and its events in each scope that caused it. */
+/** A refusal's response, and the event that is recorded for each scope that caused the refusal. */
 export interface RefusalEntry extends Entry {
   readonly history: RefusalEvent | undefined
   readonly log: RefusalEvent | undefined
-  /** The causes among a write's scopes: those with a newer owner, or that of one token. Default: all. */
+  /**
+   * Which of a write's scopes caused the refusal: those with a newer owner (`takeover`), or the
+   * scope of the offending token (`token`). Default: all of them.
+   */
   readonly causedBy?: 'takeover' | 'token'
 }
 
@@ -151,7 +157,7 @@ export const REFUSALS = {
     detail: 'No connection to the upstream. Nothing was sent. Try again.',
     closes: true,
     history: 'write_refused',
-    // `backend_unreachable` is an event of the exchange, as it is for a read.
+    // The exchange with the upstream logs `backend_unreachable`, as it does for a read.
     log: undefined,
   },
   unknown: {
@@ -159,20 +165,27 @@ export const REFUSALS = {
     title: 'It is unknown whether the upstream applied this write',
     detail:
       'The write was sent at least in part, and no complete response arrived. It may or may not have been applied. You may try again at once with the same token.',
-    // `outcome_unknown` is an event of the exchange: a write that is superseded, or whose client left, can have it too.
+    // The exchange with the upstream reports `outcome_unknown`, because a write can also have an
+    // unknown outcome if it is superseded or its client disconnects.
     history: undefined,
     log: undefined,
   },
 } as const satisfies Record<string, RefusalEntry>
 
-/** The words of `stale` for a token that the issue floor refuses. The scope may have no newer owner. */
+/**
+ * The title and detail of `stale` if the issue floor refuses the token. The scope need not have a
+ * newer owner.
+ */
 export const BELOW_FLOOR = {
   title: 'The token is too old for a pruned or new scope',
   detail:
     'The operator has pruned finished scopes. Since then, a scope without a mark needs a token above the pruned ones. Nothing was forwarded. Give up the lock. If the work is still needed, lock again for a new token. If that is refused too, the operator must begin a new generation of tokens.',
 } as const
 
-/** The words of `stale` under a mark such as 2.0, which `store resume` or a worker may have set. */
+/**
+ * The title and detail of `stale` if the mark is the first token of a generation, such as 2.0.
+ * Either `store resume` or a worker may have set that mark.
+ */
 export const EARLIER_GENERATION = {
   title: 'The token is from an earlier generation',
   detail:
@@ -302,8 +315,8 @@ const PROBLEMS = {
 } as const satisfies Record<string, Entry>
 
 /**
- * Says that the proxy is stopping, and that no byte of the request has left it. Gateways pass it on, and the upstream
- * cannot set it, so a client may send any request again.
+ * Says that the proxy is stopping, and that no byte of the request has left it. Gateways pass it
+ * on, and the upstream cannot set it, so a client may send any request again.
  */
 export const STOPPING_HEADER: readonly string[] = ['Fencing-Stopping', 'true']
 
@@ -313,7 +326,8 @@ const READ_STOPPED: Entry = {
   title: PROBLEMS.stopping.title,
   detail:
     'The request was forwarded, and the proxy could not wait any longer for the response. The upstream may have acted on it.',
-  // With the plain type, the `run` of 0.4.0 would send the request again.
+  // The charset keeps `run` of 0.4.0 from sending the request again, as it would with the plain
+  // media type.
   contentType: 'application/problem+json; charset=utf-8',
 }
 
@@ -327,9 +341,12 @@ export interface ResponseDetails {
   readonly scope?: string | undefined
   /** For a write with several scopes: those that caused the refusal. */
   readonly scopes?: readonly string[] | undefined
-  /** The name of the holder that a lease was refused for. */
+  /** If a lease is refused: the name of the scope's current holder. */
   readonly holder?: string | undefined
-  /** The token of the request. A client that read a newer one could send it, so only `legacy` reveals that. */
+  /**
+   * The request's own token. Only `legacy` reveals a newer one, because a client could then send
+   * it.
+   */
   readonly token?: Token | undefined
   /** The mark, with `legacy: [marks-in-errors]`. */
   readonly highest?: Token | undefined
@@ -337,7 +354,10 @@ export interface ResponseDetails {
   readonly hint?: string | undefined
   /** In seconds. Overrides the default. */
   readonly retryAfter?: number | undefined
-  /** For a refused write. The result `unavailable` then gets `STOPPING_HEADER`. */
+  /**
+   * Whether the proxy is stopping. If so, a write that is refused as `unavailable` gets
+   * `STOPPING_HEADER`.
+   */
   readonly isStopping?: boolean | undefined
 }
 
@@ -393,7 +413,10 @@ export function rawFailure(problem: Problem, details: ResponseDetails): string {
   ].join('\r\n')
 }
 
-/** The response headers `Fencing-Result` and `Fencing-Scope`, if known: alternating names and values. */
+/**
+ * The response headers `Fencing-Result` and `Fencing-Scope`, if known: alternating names and
+ * values.
+ */
 export function fencingHeaders(
   result: 'accepted' | Refusal | undefined,
   scope: string | readonly string[] | undefined,
@@ -406,8 +429,8 @@ export function fencingHeaders(
 }
 
 /**
- * A list in a response ends with the item that reaches this length. By default, nginx turns a response
- * with more than 4 KB of headers into a 502, although the write was applied.
+ * A list of scopes in a response header is cut after the item that reaches this length. By default,
+ * nginx turns a response with more than 4 KB of headers into a 502, although the write was applied.
  */
 const MAX_LIST_LENGTH = 2048
 
@@ -481,7 +504,10 @@ function asciiJson(value: object | string): string {
 
 const ASCII = /^[\x20-\x7e]*$/
 
-/** The fixed texts as JSON. Serializing them for each response would be much of the cost of a refusal. */
+/**
+ * The fixed texts as JSON. Serializing them for each response would be much of the cost of a
+ * refusal.
+ */
 const QUOTED: ReadonlyMap<string, string> = new Map(
   Object.values(REFUSALS)
     .flatMap(({ title, detail }): string[] => [title, detail])

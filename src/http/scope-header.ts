@@ -1,19 +1,27 @@
 /** Lists of scopes in headers: percent-encoded, and separated by commas. Pure. */
 import { headerText } from './target.ts'
 
-/** The request header in which a client names the scope of each token, whatever `token.header` is. */
+/**
+ * The request header in which a client names the scope of each token, whatever `token.header` is.
+ */
 export const TOKEN_SCOPE = 'fencing-token-scope'
 
 /** The most scopes that a request can list. */
 export const MAX_SCOPES = 100
 
-/** The items of a list, which may be spread over several lines. Empty ones stay, because position counts. */
+/**
+ * Splits a list, which may span several header lines. Keeps empty items, because an item's position
+ * matters.
+ */
 export function itemsOf(values: readonly string[]): readonly string[] {
   if (!values.some((value) => value.includes(','))) return values
   return values.join(',').split(',').map(trimBlanks)
 }
 
-/** `trim` would also remove the byte A0, in which a UTF-8 character may end. */
+/**
+ * Trims spaces and tabs. `trim` would also remove the byte A0, which can be the last byte of a
+ * UTF-8 character.
+ */
 function trimBlanks(text: string): string {
   return /[^ \t](?:.*[^ \t])?/s.exec(text)?.[0] ?? ''
 }

@@ -1,6 +1,6 @@
 /**
- * Parses request targets. The result is the interpretation that all servers share, or the reason why
- * they disagree. Pure; targets are given as received, one character per byte.
+ * Parses request targets. The result is the interpretation that all servers share, or the reason
+ * why they disagree. Pure; targets are given as received, one character per byte.
  *
  * The fence protects resources, but servers map a target to a resource in different ways. Some read
  * `/a;x/b` as `/a/b`, decode `%2f` before they split the path, decode twice, resolve `..` after
@@ -68,7 +68,9 @@ function mayKeepLogin(target: string): boolean {
   return host === undefined || hostName(host) === undefined
 }
 
-/** Accepts origin-form, and absolute-form with http or https (RFC 9112, 3.2). Otherwise undefined. */
+/**
+ * Accepts origin-form, and absolute-form with http or https (RFC 9112, 3.2). Otherwise undefined.
+ */
 export function splitTarget(target: string): Target | undefined {
   if (target.startsWith('/')) return { path: target, authority: undefined }
   const authority = authorityOf(target)
@@ -79,7 +81,10 @@ export function splitTarget(target: string): Target | undefined {
 
 const AUTHORITY = /^(\[[0-9a-f:.]+\]|[a-z0-9_~-]+(?:\.[a-z0-9_~-]+)*)\.?(?::[0-9]*)?$/
 
-/** The host in lower case, without port and trailing dot; undefined if there is more than host and port. */
+/**
+ * The host in lower case, without port and trailing dot; undefined if there is more than host and
+ * port.
+ */
 export function hostName(authority: string): string | undefined {
   return AUTHORITY.exec(authority.toLowerCase())?.[1]
 }
@@ -218,7 +223,7 @@ function disputeIn(
 }
 
 export interface LenientPath extends Path {
-  /** `splits` tells whether some interpretation has several segments in place of this one. */
+  /** `splits` is true if some interpretation reads the segment as several. */
   readonly disputes: readonly (Ambiguity & { readonly splits: boolean })[]
 }
 
@@ -227,9 +232,12 @@ const DOTS_IN_SEGMENT = /(?:^|[/\\;])[. ]+(?:$|[/\\;?#])/
 const PREFIX_END = /[/\\;?#%]|.%(?:25)*[c-fu]/i
 
 /**
- * Like `readPath`, but a segment that is empty, ends in a dot or a space, or is encoded twice is only a dispute. One
- * final dot is dropped, and is the character `.`. The rest is the empty character, which no route can allow. No
- * interpretation of the result leaves its undisputed prefix.
+ * Like `readPath`, but reports a segment that is empty, ends in a dot or a space, or is encoded
+ * twice as a dispute instead of an error.
+ *
+ * One final dot is dropped from the segment, and is listed in `characters` as `.`. The other cases
+ * are listed as the empty string, which no route can allow. Every interpretation of the result
+ * stays under its undisputed prefix.
  */
 export function readLeniently(target: string): LenientPath | TargetError {
   const [, path, query] = /^\/([^?#]*)(?:\?([^#]*))?$/.exec(target) ?? []
@@ -310,9 +318,9 @@ const LENIENT_UTF8 = /[\xc0-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf
 const EVERY_CONTROL = new RegExp(CONTROL, 'g')
 
 /**
- * The value of the query parameter `name` (in NFC), which a scope uses. It must be the only one that
- * a server may read under this name: PHP reads `a.b` and `a[]` as `a_b` and `a`, and ASP.NET ignores
- * case.
+ * The value of the query parameter `name` (in NFC), which a scope uses. Returns an error if a
+ * server could read another parameter under the same name: PHP reads `a.b` and `a[]` as `a_b` and
+ * `a`, and ASP.NET ignores case.
  */
 export function queryValue(query: string | undefined, name: string): string | TargetError {
   if (query !== undefined && (NOT_VISIBLE_ASCII.test(query) || query.includes(';')))
@@ -366,7 +374,9 @@ function readingsOf(key: string): string[] {
 
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-/** Decodes a latin1 header value as UTF-8. Undefined if it is invalid, or has spaces or controls. */
+/**
+ * Decodes a latin1 header value as UTF-8. Undefined if it is invalid, or has spaces or controls.
+ */
 export function headerText(value: string): string | undefined {
   if (/^[\x21-\x7e]*$/.test(value)) return value
   if (!/^[\x21-\x7e\x80-\xff]*$/.test(value)) return undefined
@@ -392,7 +402,8 @@ const ASCII = /^[\0-\x7f]*$/
 /** The text as a server reads it after converting it to a Windows code page. */
 export function compatibilityForm(text: string): string {
   if (ASCII.test(text)) return text
-  // NFKC leaves these slashes as they are. Code pages 932 and 949 have yen and won signs in place of \.
+  // NFKC leaves these slashes as they are. Code pages 932 and 949 have yen and won signs in place
+  // of \.
   return text
     .replace(/[\u2044\u2215]/g, '/')
     .replace(/[\u2216¥₩]/g, '\\')

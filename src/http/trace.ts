@@ -8,8 +8,8 @@ interface Parent {
 }
 
 /**
- * The parent span of a request. Undefined if the header is missing or invalid. Node joins a repeated
- * header, which makes it invalid.
+ * The parent span of a request. Undefined if the header is missing or invalid. Node joins a
+ * repeated header, which makes it invalid.
  */
 export function parentOf({ headers }: IncomingMessage): Parent | undefined {
   const { traceparent } = headers
@@ -27,7 +27,9 @@ export function traceIdOf(req: IncomingMessage): string | undefined {
 const TRACEPARENT =
   /^(?!ff)[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(?:$|(?<!^00.*)-)/
 
-/** Replaces the request's `traceparent`. Keeps `tracestate` only if the client's trace continues. */
+/**
+ * Replaces the request's `traceparent`. Keeps `tracestate` only if the client's trace continues.
+ */
 export function replaceTrace(
   req: IncomingMessage,
   traceparent: string,

@@ -13,7 +13,7 @@ export async function acceptBacklog(server: Server, limitMs: number): Promise<vo
   let accepted = 0
   const count = () => accepted++
   server.on('connection', count)
-  // The current turn shows nothing, because it may already have polled the socket.
+  // Skip the current turn, which may already have polled the socket.
   await nextTurn()
   do {
     accepted = 0

@@ -1,7 +1,7 @@
 /**
  * Certificates and keys from PEM files, which may be renewed while the process runs (for example by
- * cert-manager). The files are polled: Kubernetes replaces mounted files by swapping a symbolic link
- * in their path, which causes no event on the files.
+ * cert-manager). The files are polled: Kubernetes replaces mounted files by swapping a symbolic
+ * link in their path, which causes no event on the files.
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -36,7 +36,7 @@ export class CertificateError extends Error {
   override readonly name = 'CertificateError'
   /** The setting that names the file. */
   readonly setting: keyof Pem
-  /** Follows the file's path in a message. */
+  /** The part of the message after the file's path. */
   readonly reason: string
 
   constructor(setting: keyof Pem, path: string | undefined, reason: string) {
@@ -47,8 +47,8 @@ export class CertificateError extends Error {
 }
 
 /**
- * Returns `files` with each path replaced by the file's contents. Rejects with a CertificateError if
- * a file is unreadable or invalid, or if the key does not match the certificate.
+ * Returns `files` with each path replaced by the file's contents. Rejects with a CertificateError
+ * if a file is unreadable or invalid, or if the key does not match the certificate.
  */
 export async function readPem<F extends Pem>(files: F): Promise<F> {
   const contents: { -readonly [setting in keyof Pem]: string } = {}
@@ -131,8 +131,8 @@ const POLL_MS = 10_000
 
 /**
  * Polls the files every `everyMs`, until the returned function is called. Calls `changed` with new,
- * valid contents. While the files are invalid, the previous contents stay in use. Also warns when the
- * certificate is about to expire.
+ * valid contents. While the files are invalid, the previous contents stay in use. Also warns when
+ * the certificate is about to expire.
  */
 export function watchPem<F extends Pem>(
   files: F,
@@ -159,7 +159,7 @@ export function watchPem<F extends Pem>(
       forgetAge()
       conditions.log.info({ event: 'certificate_read', file: subject }, 'the certificate changed')
     } catch (error) {
-      // These files were read before, so their paths are no secrets.
+      // These files were read before, so the settings are real paths and can be shown.
       if (error instanceof CertificateError) {
         error.message = `${files[error.setting]} ${error.reason}`
       }
@@ -226,7 +226,10 @@ const WARNINGS = {
   },
 } as const
 
-/** A certificate is old in the last tenth of its lifetime, as in the alert. Timely renewals happen earlier. */
+/**
+ * A certificate is old in the last tenth of its lifetime, as in the Prometheus alert. Timely
+ * renewals happen earlier.
+ */
 function ageOf(cert: string): Age {
   const leftSeconds = expiryOf(cert) - Date.now() / 1000
   if (leftSeconds <= 0) return 'expired'

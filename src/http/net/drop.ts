@@ -7,8 +7,8 @@ import type { TLSSocket } from 'node:tls'
  * would still deliver up to several megabytes whenever the peer reads. A truncated, close-delimited
  * HTTP/1.0 response would also look complete.
  *
- * A Unix socket cannot be reset. Written data is already in the reader's queue, which holds about 200
- * KiB. The reader gets that data, and then an ordinary EOF.
+ * A Unix socket cannot be reset. Written data is already in the reader's queue, which holds about
+ * 200 KiB. The reader gets that data, and then an ordinary EOF.
  */
 export function drop(socket: Socket): void {
   const transport = transportOf(socket)
@@ -30,7 +30,7 @@ export function drop(socket: Socket): void {
 
 /** The TCP or Unix socket under a TLS socket. Any other socket is returned unchanged. */
 export function transportOf(socket: Socket): Socket {
-  // Node's types lack this.
+  // Node's types omit `_parent`.
   const parent: unknown = Reflect.get(socket, '_parent')
   return parent instanceof Socket ? parent : socket
 }

@@ -7,10 +7,12 @@ interface Handle {
 }
 
 /**
- * Stops accepting on an inherited socket, and leaves new connections in the kernel's queue. The returned function
- * accepts them again. Node can only close a server, and an inherited socket cannot be opened a second time.
+ * Stops accepting on an inherited socket, and leaves new connections in the kernel's queue. The
+ * returned function resumes accepting. Node has no API for this: it can only close a server, and an
+ * inherited socket cannot be opened a second time.
  *
- * libuv watches a stream for connections and for data with the same event. It stops watching only a stream that reads.
+ * libuv uses the same event for a stream's connections and its data, so `readStop` also stops
+ * accepting. But `readStop` affects only a stream that is reading, so `readStart` comes first.
  */
 export function pauseAccepting(server: Server): () => void {
   const handle = Reflect.get(server, '_handle') as Handle | null

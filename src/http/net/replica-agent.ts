@@ -2,7 +2,9 @@ import type { Agent, Dispatcher, buildConnector } from 'undici'
 import type { ServerTls } from './certificate.ts'
 import { toReplica } from './replica-tls.ts'
 
-/** No replica sends more, but another server may have taken over its address. */
+/**
+ * No replica sends a larger response, but another server may have taken over a replica's address.
+ */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
 type Options = Omit<Dispatcher.DispatchOptions, 'origin'>
@@ -16,7 +18,7 @@ export interface ReplicaResponse {
 export interface ReplicaExchange {
   /** Resolves to undefined after `abort`. */
   readonly response: Promise<ReplicaResponse | undefined>
-  /** Whether any byte of the request may have left. After `abort`, false is final. */
+  /** Whether any byte of the request may have been sent. After `abort`, a false result is final. */
   isSent(): boolean
   /** Whether the response has begun to arrive. */
   hasBegun(): boolean
@@ -34,7 +36,8 @@ export class ReplicaAgent {
 
   /** Uses the data port's certificate for TLS connections to other replicas. */
   useTls(tls: ServerTls): void {
-    // TLS sessions are cached by server name, which is the same for all replicas.
+    // Disable the TLS session cache. Its key is the server name, which is the same for all
+    // replicas.
     this.#tls = { ...toReplica(tls), maxCachedSessions: 0 }
     this.#connect = undefined
   }
@@ -47,7 +50,9 @@ export class ReplicaAgent {
     return (await this.#open()).request({ ...options, origin: originOf(address) })
   }
 
-  /** Like `request`, for frequent small requests: it needs neither a stream nor an `AbortSignal`. */
+  /**
+   * Like `request`, for frequent small requests: it needs neither a stream nor an `AbortSignal`.
+   */
   exchange(address: string, options: Options): ReplicaExchange {
     let head: Omit<ReplicaResponse, 'body'> | undefined
     let abort = (): void => undefined

@@ -16,8 +16,8 @@ import type { ServerTls } from './certificate.ts'
 export const REPLICA = 'replica.fencing-proxy.invalid'
 
 /**
- * The server context for connections from replicas. It also accepts the server's own certificate as a
- * client certificate, even if `clientCa` has not signed it.
+ * The server context for connections from replicas. It also accepts the server's own certificate as
+ * a client certificate, even if `clientCa` has not signed it.
  */
 export function contextForReplicas({ cert, key, clientCa }: ServerTls): SecureContext {
   return createSecureContext({
@@ -44,8 +44,8 @@ function trustedAsClient({ raw }: X509Certificate): string {
 }
 
 /**
- * TLS options for connecting to another replica. Its certificate must either be ours, or share a host
- * name with ours and be signed by `clientCa`, a system CA or a CA in our own chain.
+ * TLS options for connecting to another replica. Its certificate must either be ours, or share a
+ * host name with ours and be signed by `clientCa`, a system CA or a CA in our own chain.
  */
 export function toReplica({ cert, key, clientCa }: ServerTls) {
   const own = new X509Certificate(cert)
@@ -64,7 +64,8 @@ export function toReplica({ cert, key, clientCa }: ServerTls) {
 function shareHost(own: X509Certificate, other: X509Certificate): boolean {
   const names = [...(own.subjectAltName ?? '').matchAll(/DNS:([^\s,"]+)/g)]
   return names.some(
-    // localhost proves nothing. A wildcard is tested with an arbitrary label.
+    // A shared `localhost` does not identify a replica. A wildcard is tested with an arbitrary
+    // label.
     ([, name = '']) =>
       name !== 'localhost' && other.checkHost(name.replace('*', 'any')) !== undefined,
   )

@@ -13,8 +13,8 @@ export class ListenError extends Error {
 }
 
 /**
- * A listening socket passed by systemd. It outlives the process, so connections that arrive during a
- * restart wait in the kernel.
+ * A listening socket passed by systemd. It outlives the process, so connections that arrive during
+ * a restart wait in the kernel.
  */
 export interface InheritedSocket {
   readonly fd: number
@@ -46,8 +46,8 @@ export async function listen(
 }
 
 /**
- * Makes `::` mean every address of the machine, IPv4 and IPv6. Without a host, Node takes `::`, or 0.0.0.0
- * where the kernel has no IPv6.
+ * Makes `::` mean every address of the machine, IPv4 and IPv6. Given an empty host, Node binds
+ * `::`, or 0.0.0.0 where the kernel has no IPv6.
  */
 export function bindable(host: string): string {
   return host === '::' ? '' : host
@@ -59,7 +59,9 @@ export function isListening(server: Server): boolean {
   return server.listening && (typeof address !== 'string' || existsSync(address))
 }
 
-/** Where a server listens: `host:port`, or `unix:/path`. Only `unix:` if systemd made the socket. */
+/**
+ * Where a server listens: `host:port`, or `unix:/path`. Only `unix:` if systemd made the socket.
+ */
 export function addressOf(server: Server): string {
   const address = server.address()
   if (typeof address !== 'object') return formatAddress({ path: address })
@@ -67,8 +69,8 @@ export function addressOf(server: Server): string {
 }
 
 /**
- * Reads the sockets passed by systemd and unsets their variables, as sd_listen_fds(3) does. Node has
- * made them close-on-exec.
+ * Reads the sockets passed by systemd and unsets their variables, as sd_listen_fds(3) does. Node
+ * has made them close-on-exec.
  *
  * @throws ListenError if the variables are for this process, but are invalid.
  */
@@ -94,7 +96,10 @@ export function takeInheritedSockets(env: NodeJS.ProcessEnv, pid: number): Inher
 /** SD_LISTEN_FDS_START */
 const FIRST_FD = 3
 
-/** The kernel lowers it to net.core.somaxconn. Node's default would be less than what systemd has set. */
+/**
+ * The backlog for an inherited socket. The kernel caps it at net.core.somaxconn. Node's default
+ * would lower the backlog that systemd has set.
+ */
 const LONGEST_BACKLOG = 0x7fffffff
 
 async function begin(
@@ -113,8 +118,8 @@ async function begin(
  *
  * If two processes find a stale socket at once, the slower one could remove the other's new socket.
  * So a lock covers the check, the removal and the listen. Node has no file locks, so this uses
- * SQLite's, which the kernel releases when the process dies. The lock file stays, because removing it
- * would have the same race.
+ * SQLite's, which the kernel releases when the process dies. The lock file stays, because removing
+ * it would have the same race.
  */
 async function listenOnPath(server: Server, path: string, isPrivate: boolean): Promise<void> {
   // Node would truncate a longer path, and listen somewhere else.
@@ -135,7 +140,7 @@ async function listenOnPath(server: Server, path: string, isPrivate: boolean): P
   }
   const Database = await sqliteDriver()
   const lock = `${path}.lock`
-  // Any user who can read the file could lock it.
+  // The file is private, because any user who can read it could lock it.
   writeFileSync(lock, '', { flag: 'a', mode: 0o600 })
   const db = retain(new Database(lock, { timeout: 0 }))
   try {
