@@ -21,10 +21,16 @@ const serves = args[0] === 'serve'
 const hooks: Hooks = serves ? { reload: () => undefined } : {}
 let exiting = false
 
-/** SIGHUP from a terminal that has closed always asks for a stop. */
+/**
+ * Whether standard input was a terminal at the start. If that terminal has closed since, SIGHUP
+ * asks for a stop instead of a reload.
+ */
 const hasTerminal = isatty(0)
 
-/** npm passes on the signals that it gets, so Ctrl-C in its terminal arrives twice within this time. */
+/**
+ * A signal that repeats within this time counts once. npm forwards the signals that it receives, so
+ * Ctrl-C in its terminal arrives twice.
+ */
 const ECHO_MS = 500
 
 /** Resolves with the first signal that asks for a stop. A second one ends the process at once. */
@@ -54,11 +60,12 @@ function say(message: string): void {
 }
 
 /**
- * Prints `message`, writes the rest of the log, and ends the process. That may take a second. After a
- * failure nothing more is admitted meanwhile, because the fence can no longer be trusted.
+ * Prints `message`, writes the rest of the log, and ends the process. That may take a second. After
+ * a failure, the proxy admits no writes during that time, because the fence can no longer be
+ * trusted.
  */
 async function exit(code: number, message?: string | Promise<string>): Promise<void> {
-  // Errors while the process ends are of no interest.
+  // Only the first call counts, so errors during the exit are ignored.
   if (exiting) return
   exiting = true
   try {
@@ -98,6 +105,6 @@ const host: Host = {
 }
 
 if (serves) startStoreThread()
-// Loading takes a while, so the signal handlers come first.
+// The program takes a while to load, so it is imported after the signal handlers are installed.
 const { runProgram } = await import('./cli/program.ts')
 if (!(await runProgram(host, args))) process.exitCode = EXIT_CODES.usage

@@ -8,10 +8,10 @@ import type { Problem } from '../diagnostics/views.ts'
 import { codeOf, messageOf } from '../base/errors.ts'
 import type { DataFolder } from '../config/config.ts'
 
-/** Nothing was done. `message` tells an operator why, and what to do. */
+/** A command failed. `message` tells an operator why, and what to do. */
 export class CommandError extends Error {
   override readonly name = 'CommandError'
-  /** The command itself was wrong. */
+  /** Whether the command line was invalid. */
   readonly isUsage: boolean
 
   constructor(message: string, isUsage = false) {
@@ -49,7 +49,7 @@ const NOT_RUNNING = new Set<string | undefined>(['ENOENT', 'ENOTDIR', 'ECONNREFU
 const NOT_CONNECTED = new Set([...NOT_RUNNING, 'EACCES', 'EPERM'])
 
 export class AdminClient {
-  /** Candidates. The first in which a proxy listens is used. */
+  /** The data directories to try, in order. The first in which a proxy listens is used. */
   readonly #folders: readonly DataFolder[]
 
   constructor(folders: readonly DataFolder[]) {
@@ -140,7 +140,10 @@ async function send(folder: string, options: AdminRequest): Promise<IncomingMess
 
 class TimeoutError extends Error {}
 
-/** A sudo hint, if the directory's owner can be read. */
+/**
+ * Returns a hint to run sudo as the owner of the socket's directory. Empty if the owner cannot be
+ * read.
+ */
 function ownerOf(socket: string): string {
   try {
     return ` (sudo -u '#${lstatSync(join(socket, '..')).uid}' …)`
@@ -156,7 +159,7 @@ async function problemIn(response: IncomingMessage): Promise<Problem> {
     const { title, detail } = JSON.parse(body) as Partial<Problem>
     if (typeof title === 'string' && typeof detail === 'string') return { title, detail, status }
   } catch {
-    // Not from the proxy, or cut short.
+    // The body is truncated, or did not come from the proxy.
   }
   return { title: `The proxy responded with ${status}`, detail: 'See its log.', status }
 }

@@ -1,6 +1,7 @@
 /**
- * The configuration file of a running proxy. A change applies only with a reload, so the proxy warns of it. The file is
- * polled, because Kubernetes replaces a mounted ConfigMap by swapping a symbolic link in its path.
+ * The configuration file of a running proxy. A change takes effect only after a reload, so the
+ * proxy warns when the file differs from the settings in use. The file is polled, because
+ * Kubernetes replaces a mounted ConfigMap by swapping a symbolic link in its path.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
@@ -24,9 +25,14 @@ const NO_FILE =
 export class ConfigFile {
   readonly #flags: SettingFlags
   readonly #path: string | undefined
-  /** What the start or the last reload has read, including settings that need a restart. */
+  /**
+   * The configuration from the start or the last successful reload, including settings that need a
+   * restart.
+   */
   #applied: Config
-  /** The text that was last compared with `#applied`, and what it has loaded as. */
+  /**
+   * The text that was last compared with `#applied`, and the configuration or errors it yielded.
+   */
   #compared: { readonly text: string; readonly content: Config | string[] } | undefined
   #lastRead: string | undefined
   /** The text with which the last reload has failed. */
@@ -39,12 +45,12 @@ export class ConfigFile {
     this.#applied = config
   }
 
-  /** An invalid configuration changes nothing. */
+  /** Reads the configuration again, and applies it. An invalid one changes nothing. */
   reload(proxy: Running): Promise<Reloaded> {
     return this.#inTurn(() => this.#reload(proxy))
   }
 
-  /** Runs until the process exits. */
+  /** Polls the file for changes until the process exits. */
   async watch(proxy: Running): Promise<void> {
     const path = this.#path
     while (path !== undefined) {
@@ -53,7 +59,9 @@ export class ConfigFile {
     }
   }
 
-  /** One read at a time, so that the newest file wins. */
+  /**
+   * Runs the tasks one at a time, so that an older read of the file cannot override a newer one.
+   */
   #inTurn<T>(task: () => Promise<T>): Promise<T> {
     const result = this.#queue.then(task)
     this.#queue = result.catch(() => undefined)
@@ -96,7 +104,8 @@ export class ConfigFile {
   async #compare(file: string, { conditions }: Running): Promise<void> {
     // A file that cannot be read again, such as a pipe, has no other settings to apply.
     const text = await readRegularFile(file).catch(() => undefined)
-    // A change counts when two reads agree, because a file may be empty or cut while it is written.
+    // A change counts only once two reads agree, because a file may be empty or incomplete while it
+    // is being written.
     const isStable = text === this.#lastRead
     this.#lastRead = text
     if (text === undefined || !isStable) return

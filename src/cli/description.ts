@@ -4,7 +4,7 @@ import { DescriptionError } from '../openapi/source.ts'
 import type { Host } from './host.ts'
 import { sanitize } from './output/sanitize.ts'
 
-/** Reports an error, and then returns undefined. */
+/** On invalid input, reports the error and returns undefined. */
 export async function loadDescription(
   host: Host,
   file: string,

@@ -1,8 +1,11 @@
-/** What commands need from the process. `src/cli.ts` implements it, and owns the signals and exit codes. */
+/**
+ * What commands need from the process. `src/cli.ts` implements it, and owns the signals and exit
+ * codes.
+ */
 export interface Host {
   /** Resolves with the first signal that asks for a stop. */
   readonly stopSignal: Promise<NodeJS.Signals>
-  /** Makes that signal end the process at once. For commands that have nothing to drain. */
+  /** Makes a stop signal end the process at once. For commands that have nothing to drain. */
   readonly exitOnSignal: () => void
   /** Callbacks that a long-running command sets. */
   readonly hooks: Hooks

@@ -1,11 +1,11 @@
-/** The command line of `serve`, for advice to repeat. Pure. */
+/** Reconstructs the command line of `serve`, so that advice can print it. Pure. */
 import { resolve } from 'node:path'
 import type { Invocation } from '../admin/queries/launch.ts'
 import { fileOf, type Flags } from '../config/sources.ts'
 
 type Env = Readonly<Record<string, string | undefined>>
 
-/** In a checkout, people type `npm start`. */
+/** Whether `npm start` launched this process, as is usual in a checkout. */
 export function isNpmStart(env: Env): boolean {
   return env['npm_lifecycle_event'] === 'start'
 }
@@ -14,7 +14,10 @@ export function serveCommand(env: Env): string[] {
   return isNpmStart(env) ? ['npm', 'start', '--'] : ['fencing-proxy', 'serve']
 }
 
-/** No flag takes a credential. Variables may hold one, so their values are left out. */
+/**
+ * Includes the values of flags, because no flag takes a credential. Omits the values of environment
+ * variables, which may contain one.
+ */
 export function invocationOf(
   flags: Flags & { readonly config?: string | undefined },
   env: Env,

@@ -8,7 +8,10 @@ import { locateStore } from '../stores/legacy/sqlite/location.ts'
 import { SqliteStore } from '../stores/sqlite/sqlite.ts'
 import { StoreError, type Store, type StoreEvents } from '../core/store/store.ts'
 
-/** Uses the data directory of the image and the systemd unit, unless the default one exists, even empty. */
+/**
+ * Switches from the default data directory to that of the image and the systemd unit, if only the
+ * latter exists. An empty default directory counts as existing.
+ */
 export function withInstalledData(config: Config): Config {
   if (config.data !== DATA || existsSync(DATA) || !existsSync(INSTALLED_DATA)) return config
   const { store } = config
@@ -22,7 +25,10 @@ export function warningsTo(warned: (message: string) => void): StoreEvents {
   return { warned, failed: () => undefined, died: () => undefined }
 }
 
-/** Never creates an SQLite store. Rejects with a `StoreError`. */
+/**
+ * Opens the store, calls `use`, and closes the store. Never creates an SQLite store. Rejects with a
+ * `StoreError`.
+ */
 export async function withStore<T>(
   config: Config['store'],
   warn: (message: string) => void,

@@ -1,11 +1,14 @@
-/** Completes the commands in messages, whose authors do not know where the proxy's files are. */
+/**
+ * Adds `--config` and `--data` to the commands that messages suggest. The code that writes those
+ * messages does not know where the proxy's files are.
+ */
 import { resolve } from 'node:path'
 import { quoted } from '../base/shell.ts'
 
 export interface Place {
   readonly config?: string | undefined
   readonly data?: string | undefined
-  /** The store is not `fence.db` in `data`, which `--data` would select. */
+  /** Whether the store is anything but `fence.db` in `data`, which `--data` would select. */
   readonly isStoreElsewhere?: boolean
 }
 

@@ -1,4 +1,7 @@
-/** Defines the command line. A command loads its code when it starts, so that it does not pay for the others. */
+/**
+ * Defines the command line. Each command imports its code when it starts, so that it does not wait
+ * for the code of the others to load.
+ */
 import { Command, CommanderError } from 'commander'
 import { MASK } from '../base/secrets.ts'
 import { version } from '../base/version.ts'
@@ -44,7 +47,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
 
 const BASE_PATH = "where the API is served (default: the description's servers or basePath)"
 
-/** Runs the command that `args` name. Resolves to false if the arguments are invalid. */
+/** Runs the command given in `args`. Resolves to false if the arguments are invalid. */
 export async function runProgram(host: Host, args: readonly string[]): Promise<boolean> {
   const program = createProgram(host)
   await addOtherCommands(program, host, args[0])
@@ -61,7 +64,10 @@ export async function runProgram(host: Host, args: readonly string[]): Promise<b
   }
 }
 
-/** Stops when the named command is there. `completion` and `manual` describe the others, so they come last. */
+/**
+ * Adds the remaining commands in stages, and stops once the command `name` is defined. `completion`
+ * and `manual` describe the other commands, so they are added last.
+ */
 async function addOtherCommands(program: Command, host: Host, name?: string): Promise<void> {
   if (name === 'serve') return
   const isDefined = () => program.commands.some((command) => command.name() === name)
@@ -82,7 +88,10 @@ function groupCommands(program: Command): void {
   program.commandsGroup('Help:').helpCommand(true)
 }
 
-/** The last value of a flag wins, so that a script can override a default. A lost value gets a warning. */
+/**
+ * Warns if a single-valued flag is given different values. That is not an error: the last value
+ * wins, so that a script can override a default.
+ */
 function warnOfRepeatedFlags(command: Command, host: Host): void {
   for (const option of command.options.filter(({ required }) => required)) {
     const given = new Set<string>()
@@ -96,7 +105,10 @@ function warnOfRepeatedFlags(command: Command, host: Host): void {
   for (const subcommand of command.commands) warnOfRepeatedFlags(subcommand, host)
 }
 
-/** commander quotes the whole argument, which may be `--password=secret` or PEM text. */
+/**
+ * Masks the value in an "unknown option" error. commander quotes the whole argument, which may be
+ * `--password=secret` or PEM text.
+ */
 function withoutOptionValue(message: string): string {
   return message.replace(/^(error: unknown option '[^=\s']*[=\s]).*'/s, `$1${MASK}'`)
 }
@@ -113,7 +125,7 @@ function createProgram(host: Host): Command {
     .configureOutput({ outputError: (message, write) => write(withoutOptionValue(message)) })
   withSettings(program.command('serve').description('run the proxy'))
     .addHelpText('after', AFTER_SERVE_HELP)
-    // `runServe` refuses them, with advice that commander's message lacks.
+    // `runServe` refuses excess arguments itself, with advice that commander's message lacks.
     .allowExcessArguments()
     .action(async (flags: SettingFlags, { args }: Command) => {
       const { runServe } = await import('./commands/serve.ts')

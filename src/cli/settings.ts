@@ -7,7 +7,7 @@ import type { Host } from './host.ts'
 import { isNpmStart, serveCommand } from './invocation.ts'
 
 const START = `${serveCommand(process.env).join(' ')} --upstream http://127.0.0.1:9000`
-/** Without `--`, npm 10 and 11 take the flags for their own, and pass on at most their values. */
+/** Without `--`, npm 10 and 11 treat the flags as their own, and pass on at most their values. */
 const NPM_HINT = isNpmStart(process.env)
   ? 'With npm start, put -- before the flags, or npm does not pass them on.\n'
   : ''
@@ -23,12 +23,18 @@ export interface SettingFlags extends Flags {
   readonly config?: string | undefined
 }
 
-/** `text` is the content of the file, or the error from reading it, if the caller has read it already. */
+/**
+ * `text` is the content of the file, or the error from reading it, if the caller has read it
+ * already.
+ */
 export function loadSettings({ config, ...flags }: SettingFlags, text?: string | Error): Loaded {
   return loadConfig({ file: config, text, env: process.env, flags })
 }
 
-/** Loads the configuration for a command that only opens the store. Reports errors, and then returns undefined. */
+/**
+ * Loads the configuration for a command that only opens the store. If it is invalid, reports the
+ * errors and returns undefined.
+ */
 export function loadStoreSettings(
   host: Host,
   config: string | undefined,
@@ -39,7 +45,7 @@ export function loadStoreSettings(
   const flags = { data }
   let loaded = loadConfig({ file: config, env, flags })
   if (!loaded.ok && loaded.errors.every(isNeeded)) {
-    // Nor do they forward anything.
+    // These commands forward nothing, so placeholders can replace a missing upstream or routes.
     const lacksRoutes = loaded.errors.some(({ path }) => path === 'routes')
     const any = { upstream: 'http://127.0.0.1', scope: lacksRoutes ? ['/**'] : undefined }
     loaded = loadConfig({ file: config, env, flags: { ...any, ...flags } })
@@ -72,14 +78,19 @@ export function reportStrayArguments(host: Host): void {
   process.stderr.write(`  ${START} --declare maintenance\n${FILE_HINT}${NPM_HINT}`)
 }
 
-/** An easy mistake, because `run --scope` does take the name of a lock. */
+/**
+ * Whether a lock's name was given to `--scope`, which expects a path here. The mistake is easy to
+ * make, because `run --scope` does take the name of a lock.
+ */
 function isNameAsPath({ from, allowed }: ConfigError): boolean {
   return (
     allowed === NO_LEADING_SLASH && (from === '--scope' || from.endsWith('FENCING_PROXY_SCOPE'))
   )
 }
 
-/** Whether the upstream or the routes are missing, without which nothing can be fenced. */
+/**
+ * Whether the error reports a missing upstream or missing routes. The proxy needs both to fence.
+ */
 function isNeeded({ path, found }: ConfigError): boolean {
   return found === MISSING && (path === 'upstream.url' || path === 'routes')
 }

@@ -52,7 +52,10 @@ export function addToolCommands(program: Command, host: Host): void {
   addPruneCommand(program, completing)
 }
 
-/** These lay out text for a terminal, and the library that measures it is slow to load. */
+/**
+ * Imports the admin commands on demand. They lay out text for a terminal, and the library that
+ * measures text is slow to load.
+ */
 export async function addAdminCommands(program: Command, host: Host): Promise<void> {
   const { exitOnSignal, fail } = host
   const { addConsoleCommands } = await import('./commands/admin.ts')

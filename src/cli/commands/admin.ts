@@ -1,6 +1,6 @@
 /**
- * The admin commands. Each calls the running proxy over its admin socket. The host handles streams, signals and
- * exit codes.
+ * The admin commands. Each calls the running proxy over its admin socket. The host handles streams,
+ * signals and exit codes.
  */
 import { pipeline } from 'node:stream/promises'
 import type { Writable } from 'node:stream'
@@ -43,7 +43,6 @@ import { userOf } from '../user.ts'
 
 export interface Host {
   readonly env: NodeJS.ProcessEnv
-  /** Where the output goes. */
   readonly screen: Screen
   readonly output: Writable
   /** Called before a command does anything. */
@@ -66,7 +65,10 @@ interface Flags extends DataDirFlags {
 interface Run {
   readonly host: Host
   readonly proxy: AdminClient
-  /** Completes a command that a person may type next, so that it reaches the same proxy. */
+  /**
+   * Adds `--data` and `--config`, if given, to a suggested command, so that it reaches the same
+   * proxy.
+   */
   readonly again: (command: string) => string
 }
 
@@ -202,7 +204,7 @@ async function listScopes(it: Run, prefix: string, { held, json }: ScopesFlags):
     list = (await proxy.ask({ path: `/scopes?${query.toString()}` })) as ScopeList
     const { scopes, next, ...others } = list
     if (json) {
-      // All pages are one document, in the shape of a page.
+      // The pages are merged into one JSON document, which has the shape of a single page.
       const head = query.has('after')
         ? ''
         : `${JSON.stringify({ ...others, next: null }).slice(0, -1)},"scopes":[`
@@ -243,13 +245,16 @@ function noteTroubles(host: Host, troubles: Iterable<string | undefined>): boole
   return all.length === 0
 }
 
-/** The next items of a streamed JSON array. */
+/** Formats the next items of a streamed JSON array. `listed` counts the items already printed. */
 function jsonItems(items: readonly object[], listed: number): string {
   const lines = items.map((item, i) => `${listed + i === 0 ? '' : ','}\n${sanitizedJson(item)}`)
   return lines.join('')
 }
 
-/** Uses the overview, which needs no scan of all scopes. */
+/**
+ * Lists the scopes with waiting clients. Reads them from the overview, to avoid a scan of all
+ * scopes.
+ */
 async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): Promise<void> {
   const { host, proxy } = it
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
@@ -261,7 +266,8 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
     ({ waiting, blocker }) => waiting.length > 0 && blocker !== undefined,
   )
   const scopes = stuck.map(({ view }) => view)
-  // Only the history knows the new owners that have given up. Its trouble also covers silent replicas.
+  // Only the history records new owners that have stopped waiting, so the list may be incomplete
+  // without it. The history's `trouble` also reports replicas that do not respond.
   const hasHistory = noteTroubles(host, [await historyTrouble(proxy)])
   if (trouble !== undefined) host.note(`${capitalized(sanitize(trouble))}.`)
   const routeWaits = routeWaitsOf(overview)
@@ -286,7 +292,10 @@ async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): 
     suggest(it, 'A silent holder keeps others out of a scope', command('show', silent.view.scope))
 }
 
-/** Why whole routes wait. No scope lists their writes. An older release has no findings. */
+/**
+ * Returns the reasons why whole routes wait. The waiting writes of such a route are not listed
+ * under any scope. An older proxy sends no `findings`.
+ */
 function routeWaitsOf({ findings = [] }: Partial<Overview>): string[] {
   const causes = findings.flatMap((finding) =>
     finding.kind === 'condition' && finding.code === 'routesWaiting' ? finding.cause : [],
@@ -294,7 +303,7 @@ function routeWaitsOf({ findings = [] }: Partial<Overview>): string[] {
   return [...new Set(causes)]
 }
 
-/** Why the history of any replica cannot be read. */
+/** Returns why the history of some replica cannot be read, or undefined if all can be read. */
 async function historyTrouble(proxy: AdminClient): Promise<string | undefined> {
   try {
     return (await askHistory(proxy, new URLSearchParams({ event: 'started', limit: '1' }))).trouble
@@ -321,7 +330,7 @@ async function show(it: Run, scope: string, { json }: Flags): Promise<void> {
   await host.print(showDiagnosis(view, diagnosis, status, it.again, host.screen, now))
 }
 
-/** These may explain why a scope has no mark. */
+/** Prints the proxy's findings that may explain why a scope has no mark. */
 async function noteFindings({ host, proxy }: Run): Promise<void> {
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
   const { statements } = describeScopeStatus({ history: [] }, [], overview)
@@ -387,7 +396,7 @@ const EVENTS: readonly string[] = HISTORY_EVENTS
 
 const NEWEST = 200
 
-/** The newest entries, or all. */
+/** Yields one page with the newest entries or, if `all` is set, every page. */
 async function* historyPages(proxy: AdminClient, query: URLSearchParams, all: boolean) {
   query.set('limit', String(all ? PAGE : NEWEST))
   let earlier = new Set<string>()
@@ -417,7 +426,7 @@ function unknownEvent(event: string): string {
   return `there is no event "${event}".${hint} The events are ${EVENTS.join(', ')}`
 }
 
-/** Raises a mark, with or without a token. */
+/** Runs `release` or `raise`, both of which raise the mark of a scope, and prints the result. */
 async function change(
   it: Run,
   path: '/release' | '/raise',
@@ -466,7 +475,7 @@ async function backup(it: Run, file: string, force: boolean): Promise<void> {
 /** The proxy may need this long before it sends the first byte of a large store. */
 const COPY_MS = 600_000
 
-/** A file may be on a slow disk. */
+/** The timeout of a reload. It is long, because the proxy may read files from a slow disk. */
 const RELOAD_MS = 60_000
 
 async function reload(it: Run, { json }: Flags): Promise<void> {

@@ -14,8 +14,8 @@ export interface BackupHost {
 }
 
 /**
- * Writes `copy` to `file`, which only this user can read, since the store has the key that seals tokens.
- * Returns the number of bytes. Rejects with a `CommandError`.
+ * Writes the response from `copy` to `file`. Only this user can read the file, because the store
+ * contains the key that seals tokens. Returns the number of bytes. Rejects with a `CommandError`.
  */
 export async function saveBackup(
   copy: () => Promise<IncomingMessage>,
@@ -57,7 +57,10 @@ async function isPresent(path: string): Promise<boolean> {
 const exists = (file: string) =>
   `${file} exists already. Choose another name, or replace it with --force`
 
-/** Unlike a rename, a link never replaces a file that was created meanwhile. */
+/**
+ * Gives the file its final name with a hard link. Unlike a rename, a link never replaces a file
+ * that was created meanwhile.
+ */
 async function moveOnce(from: string, to: string): Promise<void> {
   try {
     await link(from, to)
@@ -68,7 +71,7 @@ async function moveOnce(from: string, to: string): Promise<void> {
   }
 }
 
-/** Otherwise the name may be lost in a power cut. */
+/** Syncs the directory of `file`, so that the file's name survives a power cut. */
 async function syncFolder(file: string): Promise<void> {
   const folder = await open(dirname(resolve(file)))
   try {

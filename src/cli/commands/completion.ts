@@ -1,4 +1,7 @@
-/** Generates shell completion from the command definitions. The scripts are self-contained: Tab starts no process. */
+/**
+ * Generates shell completion from the command definitions. The scripts are self-contained: Tab
+ * starts no process.
+ */
 import type { Command, Option } from 'commander'
 
 const SHELLS = { bash, zsh, fish } as const
@@ -20,7 +23,7 @@ To install it for yourself:
 
 /** What can follow a command. */
 interface Place {
-  /** The command without the program's name, each word after a space: ' inject check'. */
+  /** The command's words after the program's name, each preceded by a space: ' inject check'. */
   readonly path: string
   readonly commands: readonly Word[]
   readonly options: readonly Option[]
@@ -44,7 +47,7 @@ function placesOf(command: Command, path = ''): Place[] {
   const choices = argument?.argChoices?.map((name) => ({ name, description: '' }))
   const words =
     choices ?? (argument === undefined && commands.length === 0 ? wordsOf(options) : commands)
-  // `help` is not among them, so what follows it is completed as if it were not there.
+  // `command.commands` omits `help`, so the words after `help` are completed as if it were absent.
   const below = command.commands.filter((sub) => commands.some(({ name }) => name === sub.name()))
   return [
     { path, commands, options, words },
@@ -63,7 +66,10 @@ const takesValue = ({ required, optional }: Option) => required || optional
 const quoted = (text: string, quote = `'\\''`) =>
   `'${text.replace(/\s+/g, ' ').replaceAll("'", quote)}'`
 
-/** The commands, and the options whose next word is a value, as they follow a command. */
+/**
+ * Lists the commands, and the options that take a value. Each is prefixed with the path of its
+ * parent command, and quoted for a shell.
+ */
 function steps(places: readonly Place[]): { commands: string[]; valued: string[] } {
   const valued = places.flatMap(({ path, options }) =>
     wordsOf(options.filter(takesValue)).map(({ name }) => quoted(`${path} ${name}`)),
@@ -71,7 +77,10 @@ function steps(places: readonly Place[]): { commands: string[]; valued: string[]
   return { commands: places.slice(1).map(({ path }) => quoted(path)), valued }
 }
 
-/** The part that bash and zsh have in common: it finds the command, and what may follow it. */
+/**
+ * Generates the code that the bash and zsh scripts share. That code finds the current command, and
+ * lists the words that may follow it.
+ */
 function search(places: readonly Place[], word: string, list: (words: readonly Word[]) => string) {
   const { commands, valued } = steps(places)
   const arms = places.flatMap(({ path, options, words }) => [

@@ -1,4 +1,4 @@
-/** Reads what `-f` names, as kubectl does: files, directories and standard input. */
+/** Reads the inputs given with `-f`, as kubectl does: files, directories and standard input. */
 import { isUtf8, transcode } from 'node:buffer'
 import { createReadStream, existsSync } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
@@ -19,7 +19,8 @@ export async function readInputs(
   { file, recursive = false }: InputFlags,
   stdin: () => AsyncIterable<Buffer>,
 ): Promise<Input[] | { readonly error: string }> {
-  // Only the pages that are written take memory. Joining chunks would take twice the input's size.
+  // All inputs share one buffer of the maximum size, whose pages take memory only once they are
+  // written. Joining chunks would take twice the input's size.
   let free: Buffer = Buffer.allocUnsafeSlow(MAX_INPUT_BYTES)
   const inputs: Input[] = []
   for (const given of new Set(file.flatMap((one) => (existsSync(one) ? one : one.split(','))))) {
@@ -57,7 +58,10 @@ async function readInto(buffer: Buffer, stream: AsyncIterable<Buffer>): Promise<
   return buffer.subarray(0, length)
 }
 
-/** Refuses invalid bytes, because the output would have other characters in their place. */
+/**
+ * Converts an input to UTF-8. Throws on invalid bytes, because the output would contain other
+ * characters in their place.
+ */
 function toUtf8(bytes: Buffer): Buffer {
   const encoding = encodingOf(bytes)
   if (encoding === 'utf-8' ? !isUtf8(bytes) : bytes.length % 2 === 1) {

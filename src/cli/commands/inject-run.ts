@@ -42,7 +42,10 @@ export interface CommandResult {
   readonly messages: readonly string[]
 }
 
-/** Runs until it is closed. Rejects with a WebhookStartError if a flag or a file is wrong. */
+/**
+ * Starts the webhook, which runs until it is closed. Rejects with a `WebhookStartError` if a flag
+ * or a file is invalid.
+ */
 export async function runInjectServe(flags: ServeFlags, log: Log): Promise<RunningWebhook> {
   const injector = readFlags(flags)
   if ('errors' in injector) throw new WebhookStartError(injector.errors.join('; '))
@@ -56,14 +59,18 @@ export async function runInjectServe(flags: ServeFlags, log: Log): Promise<Runni
   return startWebhook({ listen, certificate, injector }, log)
 }
 
-/** Code 1: an object is refused, and nothing is written. Code 2: the flags or the text are wrong. */
+/**
+ * The exit code is 1 if an object is refused, in which case there is no output. It is 2 if the
+ * flags or the input are invalid.
+ */
 export function runInject(inputs: readonly Input[], flags: InjectorFlags): CommandResult {
   const injector = readFlags(flags)
   if ('errors' in injector) return { code: 2, output: [], messages: injector.errors }
   const result = injectManifests(inputs, injector)
   switch (result.kind) {
     case 'injected': {
-      // Each fenced Pod has a line. Without any, silence would look like success.
+      // Each fenced Pod produces a message. If there is none, say so, because silence would look
+      // like success.
       const messages = result.warnings.length > 0 ? result.warnings : [nothingAsks(injector)]
       return { code: 0, output: result.yaml, messages }
     }
@@ -74,7 +81,10 @@ export function runInject(inputs: readonly Input[], flags: InjectorFlags): Comma
   }
 }
 
-/** Code 1: there is a way around the fence, or with `strict`, something was not checked. Code 2: the flags or the text are wrong. */
+/**
+ * The exit code is 1 if there is a way around the fence or, with `strict`, if something was not
+ * checked. It is 2 if the flags or the input are invalid.
+ */
 export function runInjectCheck(inputs: readonly Input[], flags: InjectorFlags): CommandResult {
   const injector = readFlags(flags)
   if ('errors' in injector) return { code: 2, output: [], messages: injector.errors }

@@ -7,7 +7,9 @@ import type { RunningWebhook } from '../../kubernetes/webhook.ts'
 import type { Log } from '../../base/log.ts'
 
 export interface Host {
-  /** This program's version. The injected image has the same, unless a flag names another image. */
+  /**
+   * This program's version. It is also the tag of the injected image, unless `--image` is given.
+   */
   readonly version: string
   /** Lets a signal end the process. */
   exitOnSignal(): void
@@ -35,8 +37,8 @@ const collect = (file: string, files: readonly string[] = []) => [...files, file
 
 export function addInjectCommand(program: Command, host: Host): void {
   const image = `fencing-proxy:${host.version}`
-  // `inject`, `check` and `serve` have flags of the same names. With positional options, which
-  // commander wants at every level, a flag belongs to the command that it follows.
+  // `inject`, `check` and `serve` have flags of the same names. With positional options, a flag
+  // belongs to the command that it follows. commander requires this setting at every level.
   program.enablePositionalOptions()
   const inject = withInjector(
     program
@@ -108,7 +110,7 @@ function withInjector(command: Command): Command {
     )
 }
 
-/** Options before the name of a subcommand count as its own. */
+/** Copies the options given before a subcommand's name to that subcommand. */
 function passOptionsOn(inject: Command, subcommand: Command): void {
   for (const [name, value] of Object.entries(inject.opts())) {
     if (inject.getOptionValueSource(name) === 'cli') subcommand.setOptionValue(name, value)

@@ -27,7 +27,7 @@ function manualOf(program: Command): string {
   ].join('\n')
 }
 
-/** The section of a command, and those of its subcommands. */
+/** Returns the sections of a command and of its subcommands. */
 function sectionsOf(parent: Command, command: Command): string[] {
   const help = parent.createHelp()
   if (!help.visibleCommands(parent).includes(command)) return []

@@ -100,7 +100,8 @@ async function runPrune(host: Host, prefix: string, flags: Flags): Promise<void>
   }
   try {
     const folders = foldersOf(flags, process.env)
-    // The store of a stopped proxy here comes before that of a running proxy elsewhere.
+    // Ask only the first directory that a proxy has used. If that proxy is stopped, its store takes
+    // precedence over a running proxy in the other directory.
     const used = folders.find(({ path }) => isDataDir(path))
     const proxy = new AdminClient(used === undefined ? folders : [used])
     await run((each) => pruneAt(proxy, each))
@@ -122,7 +123,8 @@ function explainWithBelow(error: unknown): unknown {
   if (error instanceof NotRunningError) {
     return new CommandError(`--below needs a running proxy, but ${error.message}`)
   }
-  // Every release refuses unknown keys in this request, so none takes it for a plain prune.
+  // Every release refuses unknown keys in this request, so an old proxy cannot ignore `below` and
+  // run a plain prune.
   const isUnknown =
     error instanceof RefusedError && error.detail.includes('"below", which is unknown')
   return isUnknown ? new CommandError(TOO_OLD) : error

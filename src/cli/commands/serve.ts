@@ -1,4 +1,7 @@
-/** `fencing-proxy serve`: runs the proxy until a signal or a failure, and reloads its configuration on request. */
+/**
+ * `fencing-proxy serve`: runs the proxy until a signal or a failure, and reloads its configuration
+ * on request.
+ */
 import { isatty } from 'node:tty'
 import { describeLaunch } from '../../admin/queries/launch.ts'
 import { tuneV8 } from '../../base/v8.ts'

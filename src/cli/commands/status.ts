@@ -20,7 +20,7 @@ interface Options {
   readonly json?: true
   readonly verbose?: true
   readonly screen: Screen
-  /** Completes a command that a person may type next. */
+  /** Adds flags to a suggested command, so that it reaches the same proxy. */
   readonly again: (command: string) => string
 }
 

@@ -17,8 +17,8 @@ import { warningsTo, withInstalledData } from '../local-store.ts'
 
 export interface Host {
   /**
-   * Loads the configuration in `file`, or reports its errors and returns undefined. The upstream and the routes
-   * are optional. `data` overrides the data directory.
+   * Loads the configuration in `file`, or reports its errors and returns undefined. The upstream
+   * and the routes are optional. `data` overrides the data directory.
    */
   load(file: string | undefined, data?: string): Config | undefined
   print(text: string): void
@@ -253,7 +253,10 @@ async function runResume(host: Host, flags: ResumeFlags) {
   }
 }
 
-/** The lock on the store does not show a proxy whose files were deleted or replaced. */
+/**
+ * Throws if a proxy may be running in `data`. It asks the admin socket, because the store's lock
+ * does not reveal a proxy whose files were deleted or replaced.
+ */
 async function refuseIfRunning(data: string): Promise<void> {
   try {
     await new AdminClient([{ path: data, from: 'data' }]).ask({ path: '/healthz' })
@@ -276,7 +279,11 @@ function describeNeeds(generation: bigint, { token: { max } }: Config): string {
     : `${workers}. token.max is ${formatToken(max)}, and refuses all of them: raise it, such as to '${generation}.1000000000'`
 }
 
-/** A restart ends a replica's halt. After a new loss, old owners of the generation would pass. */
+/**
+ * Explains a resume that did not raise the generation. The message warns against a mere restart,
+ * which ends a replica's halt: if marks were lost again, old owners of this generation could then
+ * write.
+ */
 function describeRepeat(store: string, { generation }: Resumed): string {
   return `${store} already had generation ${generation}, so its tokens still pass, unless they are sealed. If marks were lost since that generation was set, stop all proxies, and resume with a higher generation. Starting or restarting them is enough only if none were lost since, and you have just repeated an interrupted resume`
 }

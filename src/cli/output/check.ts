@@ -1,4 +1,6 @@
-/** What `fencing-proxy check` says about the routes, the files for TLS, and the paths given to it. */
+/**
+ * What `fencing-proxy check` says about the routes, the files for TLS, and the paths given to it.
+ */
 import { stringify } from 'yaml'
 import { REFUSALS } from '../../http/problems.ts'
 import { CertificateError, readPem } from '../../http/net/certificate.ts'
@@ -18,7 +20,7 @@ export const yamlOf = (settings: unknown) => stringify(settings, { lineWidth: 0 
 export const routesOf = ({ routes, token }: Config) =>
   new Routes({ routes, tokenHeader: token.header.toLowerCase() })
 
-/** Everything that is suspicious in a valid configuration. */
+/** Returns the warnings about a valid configuration. */
 export async function checkWarnings(config: Config): Promise<string[]> {
   const routes = routesOf(config)
   return [
@@ -31,8 +33,8 @@ export async function checkWarnings(config: Config): Promise<string[]> {
 }
 
 /**
- * A warning for each unusable set of TLS files. This is not a configuration error: the files may be on another
- * machine, or be created later.
+ * A warning for each unusable set of TLS files. This is not a configuration error: the files may be
+ * on another machine, or be created later.
  */
 async function unusableFiles({ tls, upstream }: Config): Promise<string[]> {
   const warnings: string[] = []
@@ -48,14 +50,17 @@ async function unusableFiles({ tls, upstream }: Config): Promise<string[]> {
   return warnings
 }
 
-/** Whether the configuration itself holds a password. It is never printed. */
+/** Whether `store.url` contains a password. `check` masks that password in its output. */
 export function hasPassword({ store }: Config): boolean {
   return (
     store.type === 'postgres' && store.url !== undefined && withoutPassword(store.url) !== store.url
   )
 }
 
-/** One line for each path in `words`. A method may precede a path, in the same argument or a separate one. */
+/**
+ * One line for each path in `words`. A method may precede a path, in the same argument or a
+ * separate one.
+ */
 export function explainPaths(config: Config, words: readonly string[]): string[] {
   const planner = new Planner(config, routesOf(config), tokenHeaderOf(config))
   const lines: string[] = []
@@ -65,9 +70,10 @@ export function explainPaths(config: Config, words: readonly string[]): string[]
       method = word.toUpperCase()
       continue
     }
-    // Encode what a person writes as a client would.
+    // Percent-encode the typed path, as an HTTP client would.
     const target = word.replace(/[^\x21-\x7e]+/g, encodeURIComponent)
-    // Without a method, it stands for any write, as an upgrade does.
+    // A path without a method stands for any write. It is planned as an upgrade, which counts as
+    // one.
     const bare = {
       method: method ?? 'GET',
       isUpgrade: method === undefined,
@@ -83,7 +89,10 @@ export function explainPaths(config: Config, words: readonly string[]): string[]
   return lines
 }
 
-/** Values for the headers that the route's scope uses: an example of its type, or the header's name. */
+/**
+ * Makes up a value for each header that the route's scope uses: an example of the header's type, or
+ * else a placeholder with its name.
+ */
 function headersFor(route: CompiledRoute | undefined): RequestHeaders {
   const values = new Map([['host', 'host']])
   for (const part of route?.scope ?? []) {

@@ -1,4 +1,7 @@
-/** Prints drafted routes as a configuration. Text from a description cannot leave its value or comment. Pure. */
+/**
+ * Formats drafted routes as a YAML configuration. Text from the API description is escaped, so that
+ * it cannot break out of its value or comment. Pure.
+ */
 import wrapAnsi from 'wrap-ansi'
 import { flowYaml } from '../../config/flow-yaml.ts'
 import type { Draft, DraftRoute, Note } from '../../openapi/draft.ts'
@@ -38,7 +41,10 @@ export function draftYaml(title: string, upstream: string, { routes, omitted }: 
   return `${lines.join('\n')}\n`
 }
 
-/** A question that several of `notes` share is asked once, and gets a number. */
+/**
+ * Returns a formatter for `notes`. If several notes share a question, the first prints it with a
+ * number, and the others refer to that number.
+ */
 function noteWriter(notes: readonly Note[]): (note: Note) => string {
   const counts = new Map<string | undefined, number>()
   for (const { question } of notes) counts.set(question, (counts.get(question) ?? 0) + 1)
@@ -67,7 +73,10 @@ function routeLines(
   return lines
 }
 
-/** A long list is printed once, with an anchor. `anchors` has the lists that were printed so far. */
+/**
+ * Prints a long list once with a YAML anchor, and later as an alias. `anchors` maps the lists
+ * printed so far to their anchors.
+ */
 function declareLines(patterns: readonly string[], anchors: Map<string, string>): string[] {
   const line = `    declare: ${flowYaml(patterns, quoted)}`
   if (line.length <= WIDTH || patterns.length === 1) return [line]
@@ -88,7 +97,7 @@ function scalar(text: string): string {
   return /^(?:\/|https?:)[\w/{}:.*@$~()=-]*(?<!:)$/.test(text) ? text : quoted(text)
 }
 
-/** A JSON string is a YAML string. */
+/** Quotes text for YAML. Unusual text is written as a JSON string, which is also valid YAML. */
 function quoted(text: string): string {
   return /^[ -&(-~]*$/.test(text) ? `'${text}'` : sanitizedJson(text)
 }

@@ -5,7 +5,7 @@ import wrapAnsi from 'wrap-ansi'
 import type { Column, Piece, RichText } from '../../diagnostics/words.ts'
 import { sanitize } from './sanitize.ts'
 
-/** Where the text goes. */
+/** The width and colour support of the output. */
 export interface Screen {
   /** Undefined if the output is not a terminal. Then nothing is truncated or wrapped. */
   readonly columns: number | undefined
@@ -38,16 +38,16 @@ export function section(title: string, body: string, screen: Screen): string {
   return body === '' ? '' : `\n${paragraph([{ text: title, is: 'strong' }], screen)}${body}`
 }
 
-/** Narrower text cannot be read. */
+/** Text is never wrapped to fewer columns, because it would be unreadable. */
 const MIN_WIDTH = 20
 
 const GAP = '  '
-/** Outside a terminal, longer cells overflow their column. */
+/** The maximum width of a column outside a terminal. Longer cells overflow their column. */
 const WIDEST = 60
 
 /**
- * Returns a function that lays rows out in columns. It can be called again with more rows, and prints the
- * titles only once, before the first row.
+ * Returns a function that lays rows out in columns. It can be called again with more rows, and
+ * prints the titles only once, before the first row.
  */
 export function table(columns: readonly Column[], screen: Screen, indent = '') {
   const heads = columns.map(({ title }) => title)
@@ -83,7 +83,10 @@ export function table(columns: readonly Column[], screen: Screen, indent = '') {
   }
 }
 
-/** The width of each column. Undefined if it is left out, as an empty one always is. */
+/**
+ * Returns the width of each column, or undefined for a column that is omitted. Empty columns are
+ * always omitted.
+ */
 function fit(
   columns: readonly Column[],
   widths: readonly number[],

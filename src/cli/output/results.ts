@@ -22,7 +22,7 @@ export function explainRaised(
   return lines
 }
 
-/** What has changed. `needRestart` and `renamed` name settings and routes. */
+/** Describes a reload. `needRestart` lists settings, and `renamed` lists routes. */
 export function explainReloaded({ needRestart, renamed, warning }: Reloaded): string[] {
   const lines = ['The configuration was reloaded.']
   if (warning !== undefined) lines.push(`But ${warning}`)

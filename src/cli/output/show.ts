@@ -54,7 +54,7 @@ function historyList(
   return lines.length > RECENT ? newest + older : newest
 }
 
-/** The table of the history has no room for a request id. */
+/** Lists interrupted writes with their request ids, for which the history table has no room. */
 function interruptedTable({ history }: ScopeView, screen: Screen, now: number): string {
   const rows = historyLinesOf(history)
     .slice(0, RECENT)
@@ -69,7 +69,10 @@ function interruptedTable({ history }: ScopeView, screen: Screen, now: number): 
   return table(columns, screen, INDENT)(rows)
 }
 
-/** Names the sender of a write. If the write has no holder, the history may have one for its token. */
+/**
+ * Returns a name for the sender of a write. If the write lacks a holder, looks for the holder of
+ * its token in the history.
+ */
 function writerOf({ history }: ScopeView, write: WriteView): string {
   const holder = history.find((entry) => entry.token === write.token && namesHolder(entry))?.holder
   return write.holder ?? holder ?? write.client ?? write.remote ?? SOMEBODY

@@ -1,4 +1,7 @@
-/** What `serve` tells a person at a terminal. It describes settings, so it is also true before the store is ready. Pure. */
+/**
+ * The messages that `serve` prints to a terminal at startup. They describe only settings, so they
+ * are true even before the store is ready. Pure.
+ */
 import { isLoopbackHost } from '../../admin/loopback.ts'
 import { formatUpstream, type Config, type Route } from '../../config/config.ts'
 import type { Addresses } from '../../server/lifecycle.ts'

@@ -50,14 +50,17 @@ export function showAdvice(
 ): string {
   const show = ({ what, why, command }: Advice) => {
     const item = showItem([...strongly(what), ...following(why)], screen, indent)
-    // Never wrapped, so that it can be copied.
+    // A command is not wrapped, so that it can be copied.
     const lines = command === undefined ? [] : complete(command).split('\n')
     return item + lines.map((line) => `${indent}${INDENT}${sanitize(line)}\n`).join('')
   }
   return advice.map(show).join('')
 }
 
-/** A paragraph shortens each long piece, as it must for a name. Sentences have to stay whole. */
+/**
+ * Splits text into words. `paragraph` truncates each long piece, which suits a name but would
+ * damage a sentence.
+ */
 function wordsOf(text: string): string[] {
   return text.split(/(?= )/)
 }
@@ -66,7 +69,7 @@ function strongly(sentence: string): Piece[] {
   return wordsOf(sentence).map((text) => ({ text, is: 'strong' }))
 }
 
-/** Further sentences of a paragraph, as far as there are any. */
+/** Splits sentences that continue a paragraph into words. Skips missing and empty sentences. */
 function following(...sentences: (string | undefined)[]): string[] {
   return sentences.flatMap((sentence) => (sentence ? wordsOf(` ${sentence}`) : []))
 }

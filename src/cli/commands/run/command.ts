@@ -73,7 +73,8 @@ export function addRunCommand(program: Command, host: Host): void {
     .passThroughOptions()
     .addHelpText('after', AFTER_HELP)
     .action(async (command: string[], flags: RunFlags) => {
-      // This comes before `run.ts`, which loads node:tls. In newer versions of Node, a thread then opens files of certificates.
+      // List the descriptors before importing `run.ts`, which loads node:tls. In newer versions of
+      // Node, loading node:tls makes a thread open certificate files.
       const inherited = listInherited()
       const { run } = await import('../../../run/run.ts')
       await host.exit(await run(host, command, flags, inherited))

@@ -1,15 +1,18 @@
 /**
- * Ends the command if `run` dies. `run` writes the command's process id to the watchdog's standard input, and the
- * kernel closes that pipe however `run` ends. If a shell has waited for that, it is the parent of this process, and
- * passes what it has read as the last argument. See `watchdog.ts`.
+ * Ends the command if `run` dies. `run` writes the command's process id to the watchdog's standard
+ * input, and the kernel closes that pipe when `run` ends for any reason. Usually a shell waits for
+ * the pipe to close, and then starts this program with the process id as the last argument. See
+ * `watchdog.ts`.
  *
- * An upgrade can replace this file while that shell waits, so the arguments must keep their meaning.
+ * An upgrade can replace this file while that shell waits, so the arguments must keep their
+ * meaning.
  */
 import { text } from 'node:stream/consumers'
 import { Processes } from '../../../run/processes.ts'
 
 const [runId = '', graceMs, readByShell] = process.argv.slice(2)
-// Every environment would contain an empty id.
+// Processes are found by searching their environment for the id, so an empty id would match all of
+// them.
 if (!/^[\da-f-]{36}$/.test(runId)) throw new Error('Only "fencing-proxy run" starts this program.')
 
 // A service manager may signal all processes of a job.
