@@ -1,13 +1,16 @@
 /**
- * Raises a condition while connections fail on their clients' certificates, and no write works. These connections never
- * become writes, so no route shows them.
+ * Raises a condition while TLS handshakes fail because of the clients' certificates, and no write
+ * works. These connections never become writes, so no route's record shows them.
  */
 import { ALREADY_LOGGED, type Conditions } from '../base/conditions.ts'
 import { NIGHTLY_MS } from '../base/duration.ts'
 import { groupBy } from '../base/lists.ts'
 import { FAILED_HANDSHAKES, NO_CERTIFICATE, type Records } from './records/types.ts'
 
-/** The condition begins with the first of the failed handshakes, so a later success at any replica ends it. */
+/**
+ * Raises or clears the condition. Its `since` is the time of the first failed handshake, so that
+ * `judgeConditions` can drop it after a later successful write at any replica.
+ */
 export function checkClientCertificates(
   { handshakes = [], routes }: Records,
   conditions: Conditions,

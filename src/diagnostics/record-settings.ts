@@ -1,4 +1,7 @@
-/** Tells the records what a configuration makes of their routes and writes. Pure. */
+/**
+ * Derives from a configuration what the records need: the modes of the routes, digests of the
+ * settings, and the route that a recorded write would match. Pure.
+ */
 import { hash } from 'node:crypto'
 import { formatUpstream, type Config, type Route } from '../config/config.ts'
 import { settleRuleOf } from '../config/settle.ts'
@@ -9,7 +12,7 @@ import type { RouteMatch, RecordSettings } from './records/reclassify.ts'
 import { modeOfOtherRoutes } from './records/route-record.ts'
 import { NO_ROUTE, OTHER_ROUTES, type Example } from './records/types.ts'
 
-/** Such as `/**` and `/{tenant}/**`. */
+/** Matches route paths that cover every request, such as `/**` and `/{tenant}/**`. */
 const CATCH_ALL = /^(?:\/(?:\*|\{\w+\}))*\/(?:\*\*|\{\w+\*\*\})$/
 
 export function createRecordSettings(config: Config, routes: Routes): RecordSettings {
@@ -43,7 +46,7 @@ export function createRecordSettings(config: Config, routes: Routes): RecordSett
   }
 }
 
-/** These keys of a route do not decide whether a write works. */
+/** The digest ignores these keys of a route, because they do not decide whether a write works. */
 const IGNORED = { settle: 0, settleAfter: 0, onTakeover: 0, staleStatus: 0 }
 
 function digestSettings(config: Config, routes: readonly Route[]): string {

@@ -1,4 +1,7 @@
-/** Starts and stops what belongs to the records: their storage, and the checks of the marks. */
+/**
+ * Starts and stops the storage of the records and the checks of the marks, and builds this
+ * replica's report.
+ */
 import { digestModes } from '../core/routing/modes.ts'
 import type { ReplicaReport } from './findings/evidence.ts'
 import { formatAddress } from '../base/address.ts'
@@ -14,10 +17,13 @@ interface Dependencies extends MarkCheckDependencies {
   readonly clock: Clock
 }
 
-/** Shorter than the response timeout of other replicas. */
+/**
+ * How long a report waits for the records of earlier runs. Shorter than the timeout of another
+ * replica that asks for the report.
+ */
 const READ_WITHIN_MS = 700
 
-/** A check that takes longer shows in the next report. */
+/** How long a report waits for its checks. A slower check's result appears in the next report. */
 const CHECK_WITHIN_MS = 500
 
 const SLOW = 'the history does not respond in time; check its disk'
@@ -35,14 +41,18 @@ export class Recording {
     const warned = (message: string) =>
       conditions.raise('historyReset', { event: 'history_warning' }, message)
     const { store, listen } = config()
-    // Only one proxy at a time has an SQLite store. Replicas on one machine differ in their address.
+    // Only one proxy at a time can use an SQLite store. Replicas on one machine differ in their
+    // address.
     const name = store.type === 'sqlite' ? 'sqlite' : formatAddress(listen)
     this.#checkFloor = createFloorCheck(dependencies)
     this.#keeper = history.records && new RecordKeeper(recorder, history.records, name, warned)
     this.marks = new MarkChecks(dependencies, name)
   }
 
-  /** `storeOpened` is given if the store is not open yet. Nothing waits for the result. */
+  /**
+   * Restores the records and then starts the checks of the marks, both in the background. Pass
+   * `storeOpened` if the store is not open yet.
+   */
   start(storeOpened?: Promise<void>): void {
     const restored = this.#keeper?.start()
     if (restored === undefined) return

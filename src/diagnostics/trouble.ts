@@ -2,20 +2,22 @@
 
 /**
  * - `stop`: the proxy is stopping.
- * - `start`: it has started, and the store has not responded yet.
- * - `handover`: it has started while its predecessor still has the SQLite store.
+ * - `start`: the proxy has started, and the store has not responded yet.
+ * - `handover`: the proxy has started while its predecessor still has the SQLite store open.
  * - `slow`: a commit or a query is slow.
  * - `silent`: a commit has had no response for ten seconds.
  * - `marks_lost`: a shared store has lost marks, and refuses commits.
- * - `error`: anything else. The text has the error as it came.
+ * - `error`: anything else. The text contains the original error message.
  */
 export type TroubleCode = 'stop' | 'start' | 'handover' | 'slow' | 'silent' | 'marks_lost' | 'error'
 
 export interface Trouble {
   readonly code: TroubleCode
-  /** Releases up to 0.4.0 have no codes, and read these sentences instead. So keep their words. */
+  /** Do not reword these sentences: releases up to 0.4.0 have no codes, and parse the text. */
   readonly text: string
 }
 
-/** A delay that lasts this long needs action. A restart or a busy machine can cause a shorter one. */
+/**
+ * A delay that lasts this long needs action. A restart or a busy machine can cause a shorter one.
+ */
 export const LASTING_MS = 10_000

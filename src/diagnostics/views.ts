@@ -1,6 +1,6 @@
 /**
- * The JSON responses of the admin API, which the commands and the web UI read. All times are ISO 8601, by the
- * clock of the responding machine.
+ * The JSON responses of the admin API, which the commands and the web UI read. All times are ISO
+ * 8601, by the clock of the responding machine.
  */
 import type { HistoryEntry } from './history/history.ts'
 import type { Finding, NameView, RouteView } from './findings/finding.ts'
@@ -14,7 +14,10 @@ export interface ScopeList {
   readonly total: number
   /** How long takeovers may still have to wait for writes of an earlier run or a dead replica. */
   readonly settlingMs: number
-  /** Why the list is incomplete: a replica does not respond, or the store does not, and these are only the scopes in memory. */
+  /**
+   * Why the list is incomplete. Either a replica does not respond, or the store does not. Without
+   * the store, only the scopes in memory are listed.
+   */
   readonly trouble?: string
 }
 
@@ -23,7 +26,10 @@ export interface ScopeRow {
   /** The highest token recorded. */
   readonly mark: string
   readonly raisedAt: string
-  /** Writes in flight, and clients that wait for older writes or for the lease. Both cover all replicas. */
+  /**
+   * How many writes are in flight, and how many clients wait for older writes or for the lease.
+   * Both counts cover all replicas.
+   */
   readonly inFlight: number
   readonly waiting: number
   readonly settlingUntil: string | null
@@ -34,7 +40,6 @@ export interface ScopeRow {
 
 /** `GET /scopes/{scope}`: all that is known about one scope. */
 export interface ScopeView extends ScopeRow {
-  /** Who raised the mark. */
   readonly raisedBy?: Raiser
   readonly lease?: LeaseView
   /** Pending lease requests, oldest first. */
@@ -45,7 +50,10 @@ export interface ScopeView extends ScopeRow {
   readonly waits: readonly WriteView[]
   /** Writes that the upstream may still apply. Newer owners wait until the given time. */
   readonly settling: readonly { readonly token: string; readonly until: string }[]
-  /** Older writes of an earlier run or a silent replica may still take effect. The newest owner waits until this time at the latest. */
+  /**
+   * Older writes of an earlier run or a silent replica may still take effect. The newest owner
+   * waits until this time at the latest.
+   */
   readonly settlingElsewhereUntil?: string
   /** The newest entries first. */
   readonly history: readonly HistoryEntry[]
@@ -53,13 +61,13 @@ export interface ScopeView extends ScopeRow {
   readonly trouble?: string
 }
 
-/** The view of a scope has no more history entries than this. */
+/** The maximum number of history entries in the view of a scope. */
 export const MOST_ENTRIES = 200
 
 /** The header of `GET /history` that says why entries are missing. Its value is percent-encoded. */
 export const TROUBLE_HEADER = 'fencing-trouble'
 
-/** Who raised a mark, as the mark itself has recorded it. */
+/** Who raised a mark, as stored with the mark. */
 export interface Raiser {
   readonly holder?: string
   /** For a manual change, the operator's system user. */
@@ -76,7 +84,7 @@ export interface LeaseView {
   readonly token: string
   readonly ttlMs: number
   readonly since: string
-  /** When the holder renewed it last. */
+  /** When the holder last renewed the lease, or else when it was granted. */
   readonly heardAt: string
   readonly until: string
 }
@@ -93,19 +101,25 @@ export interface WriteView extends Raiser {
   readonly path: string
   /** When it was sent to the upstream, or began to wait. */
   readonly since: string
-  /** Since when the API has owed it a response. Null during an upload, once a response has begun, and while it waits. Absent in 0.3.0. */
+  /**
+   * When the write began to wait for the API's response. Null during an upload, once a response has
+   * begun, and while the write waits for older writes. Absent in 0.3.0.
+   */
   readonly silentSince?: string | null
   /** When the proxy gives up on it, if the upstream stays silent until then. */
   readonly endsBy?: string
-  /** How long newer owners wait after that. */
+  /** How long newer owners wait after `endsBy`. */
   readonly settleMs?: number
-  /** For a write in several scopes that could pass in this one: another in which it has to wait. */
+  /**
+   * Set if the write has several scopes, and could pass in this one: another scope in which it has
+   * to wait.
+   */
   readonly waitsIn?: string
   /** The replica that handles the write, unless it is the responding one. */
   readonly replica?: string
 }
 
-/** An overview has no more busy scopes than this. */
+/** The maximum number of busy scopes in an overview. */
 export const MOST_BUSY = 100
 
 /** `GET /overview`: the overall status, and the scopes that need attention. */
@@ -121,11 +135,15 @@ export interface Overview {
   readonly leases: boolean
   readonly settings: Settings
   /**
-   * Scopes with a waiting client, a settling or unanswered write, a recent manual change, or a mark that seems
-   * too high. At most `MOST_BUSY`, longest wait first.
+   * Scopes with a waiting client, a settling or unanswered write, a recent manual change, or a mark
+   * that seems too high. At most `MOST_BUSY`, longest wait first.
    */
   readonly busy: readonly ScopeView[]
-  /** Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result, or without a scope for each route. Writes that still match no route have one for each path without its ids. */
+  /**
+   * The refused writes and the new owners of the last hour, grouped by event and result, newest
+   * first within each group. A group has one entry for each scope. Writes without a scope get one
+   * entry for each route. Writes that still match no route get one for each path, ignoring its ids.
+   */
   readonly recent: readonly RecentEntry[]
   /** For each route, the last write within an hour that took longer than its `settle`. */
   readonly settleTooShort?: readonly HistoryEntry[]
@@ -133,7 +151,7 @@ export interface Overview {
   readonly replicas: readonly ReplicaView[]
   /** All conclusions, the most urgent first. The proxy is healthy only if all are notes. */
   readonly findings: readonly Finding[]
-  /** The routes with writes, and the first of those without. */
+  /** The routes that have had writes. Other routes fill the list up to `MAX_IDLE_ROUTES`. */
   readonly routes: readonly RouteView[]
   /** Whether a route lists GET, other than one with `mode: pass`. Absent up to 0.6.0. */
   readonly fencesGet?: boolean | undefined
@@ -146,16 +164,19 @@ export interface Overview {
   readonly launch?: Launch | undefined
 }
 
-/** The requests of the last 26 hours that were refused for anything but a stale token or a held lease. */
+/**
+ * The requests of the last 26 hours that were refused for anything but a stale token or a held
+ * lease.
+ */
 export interface RefusedRequests {
-  /** Invalid requests count too. */
+  /** Includes invalid requests. */
   readonly writes: number
   readonly leases: number
   /** A few of the names that were refused, and that no route allows. */
   readonly names: readonly string[]
 }
 
-/** How the responding proxy was started. It has no credential. */
+/** How the responding proxy was started. Contains no credentials. */
 export interface Launch {
   /** The words of its command, without `--scope`, `--declare` and `--observe`. */
   readonly serve: readonly string[]
@@ -164,10 +185,10 @@ export interface Launch {
   readonly file?: string | undefined
   readonly hasRoutes: boolean
   readonly given?: RoutesGiven | undefined
-  /** The first words of a `run` that reaches it from the same machine. */
+  /** The first words of a `run` command that reaches the proxy from the same machine. */
   readonly run: readonly string[]
   readonly tokenHeader: string
-  /** The flags that name its store to a command such as `store resume`. Absent up to 0.4.0. */
+  /** The flags that select its store in a command such as `store resume`. Absent up to 0.4.0. */
   readonly storeFlags?: readonly string[] | undefined
 }
 
@@ -179,7 +200,7 @@ export interface RoutesGiven {
   readonly patterns: readonly string[]
   /** The same routes as YAML. */
   readonly routes: readonly string[]
-  /** The file has routes, too. They have no effect. */
+  /** Whether the file also contains routes, which then have no effect. */
   readonly replacesFile: boolean
 }
 
@@ -197,7 +218,7 @@ export interface Settings {
   readonly longestWaitMs?: number
 }
 
-/** Stands for the address of a replica that advertises none. */
+/** The placeholder for the address of a replica that advertises none. */
 export const UNKNOWN_ADDRESS = 'unknown'
 
 export interface ReplicaView {
@@ -206,7 +227,7 @@ export interface ReplicaView {
   readonly trouble?: string
 }
 
-/** `POST /release` and `POST /raise`, at the socket only. */
+/** `POST /release` and `POST /raise`, which only the admin socket serves. */
 export interface Raised {
   readonly scope: string
   readonly mark: string
@@ -214,11 +235,11 @@ export interface Raised {
   readonly from: string | null
   /** Whose lease has ended. */
   readonly holder?: string
-  /** How many wait for the lease. The first of them gets it. */
+  /** How many clients wait for the lease. The first of them gets it. */
   readonly asking: number
 }
 
-/** `POST /reload`, at the socket only. */
+/** `POST /reload`, which only the admin socket serves. */
 export interface Reloaded {
   /** Configuration errors. If there are any, nothing was changed. */
   readonly mistakes: readonly string[]
@@ -230,14 +251,14 @@ export interface Reloaded {
   readonly warning?: string
 }
 
-/** Every refusal (RFC 9457). `detail` says what to do. */
+/** The body of a refusal (RFC 9457). `detail` says what to do. */
 export interface Problem {
   readonly title: string
   readonly status: number
   readonly detail: string
   /** The scope that was not found, as the request named it. */
   readonly scope?: string
-  /** Names the value of `legacy` that an older program needs. */
+  /** Says which value of the setting `legacy` an older client needs. */
   readonly hint?: string
 }
 

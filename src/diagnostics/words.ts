@@ -1,4 +1,7 @@
-/** Formats names, times, numbers and lists for the page and the commands. Names are untrusted client input. */
+/**
+ * Formats names, times, numbers and lists for the page and the commands. Names are untrusted client
+ * input.
+ */
 import { unique } from '../base/lists.ts'
 import { quoted } from '../base/shell.ts'
 import { capitalized, HIDDEN, PILED_UP } from '../base/text.ts'
@@ -10,7 +13,9 @@ export type Piece = string | { readonly text: string; readonly is: Tone }
 
 export type RichText = readonly Piece[]
 
-/** A column of a table. The page uses only its title and alignment, and scrolls if space is short. */
+/**
+ * A column of a table. The page uses only its title and alignment, and scrolls if space is short.
+ */
 export interface Column {
   readonly title: string
   readonly align?: 'right'
@@ -31,11 +36,11 @@ export function plainText(words: RichText): string {
 const SPACES = /\p{Zs}+/gu
 
 /**
- * Sanitizes a name for display: one line, no hidden characters, limited length. Truncates the middle, because many
- * names differ only at the end.
+ * Sanitizes a name for display: one line, no hidden characters, limited length. Truncates the
+ * middle, because many names differ only at the end.
  */
 export function readable(name: string, limit = 60): string {
-  // A name may have megabytes. No character has more than two code units.
+  // Cut early, because a name may be megabytes long. A character has at most two code units.
   const few = name.length <= 4 * limit ? name : name.slice(0, 2 * limit) + name.slice(-2 * limit)
   const clean = few.replace(SPACES, ' ').replace(HIDDEN, '\ufffd').replace(PILED_UP, '$1').trim()
   const characters = Array.from(clean)
@@ -54,8 +59,8 @@ export const HOUR = 60 * MINUTE
 const DAY = 24 * HOUR
 
 /**
- * Formats a duration in at most two units: `6 min 20 s`, `2 h`, `3 days`. An `exact` one keeps fractions of a second:
- * `14 ms`, `2.2 s`.
+ * Formats a duration in at most two units: `6 min 20 s`, `2 h`, `3 days`. An `exact` one keeps
+ * fractions of a second: `14 ms`, `2.2 s`.
  */
 export function duration(ms: number, precision?: 'exact'): string {
   if (precision === 'exact' && ms < SECOND) return `${ms} ms`
@@ -76,7 +81,10 @@ function inTwo(ms: number, large: number, largeName: string, small: number, smal
 
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec']
 
-/** Has the zone, because people copy sentences and read them elsewhere: `03:16 UTC`, `01:10 UTC+5:30 tomorrow`. */
+/**
+ * Formats a time of day: `03:16 UTC`, `01:10 UTC+5:30 tomorrow`. Includes the time zone, because
+ * people copy sentences and read them elsewhere.
+ */
 export function zonedTime(at: number, now: number): string {
   const date = new Date(at)
   const digits = [date.getHours(), date.getMinutes()].map((n) => String(n).padStart(2, '0'))
@@ -101,7 +109,7 @@ export function ago(at: string, now: number): string {
   return `${duration(now - Date.parse(at))} ago`
 }
 
-/** `in 2 min`, or nothing without a time. */
+/** `in 2 min`, or an empty string if there is no time. */
 export function ahead(at: string | null | undefined, now: number): string {
   return at == null ? '' : `in ${duration(Date.parse(at) - now)}`
 }
@@ -139,7 +147,7 @@ export function listNames(names: readonly string[]): string {
   return names.length < 2 ? last : `${names.slice(0, -1).join(', ')} and ${last}`
 }
 
-/** The first few different ones: `a, b and others` */
+/** Lists the first `limit` distinct names: `a, b and others`. */
 export function listFirst(names: readonly string[], limit = 5): string {
   const all = unique(names)
   return listNames(all.length > limit ? [...all.slice(0, limit), 'others'] : all)
@@ -154,7 +162,7 @@ export function thousands(count: number): string {
   return count.toLocaleString('en-US')
 }
 
-/** A command with a scope that can be pasted into a shell, whatever the scope is. */
+/** Builds a command for a scope. It is safe to paste into a shell, whatever the scope contains. */
 export function command(verb: string, scope: string, ...others: readonly string[]): string {
   const words = [scope, ...others].map(quoted).join(' ')
   return `fencing-proxy ${verb} ${scope.startsWith('-') ? '-- ' : ''}${words}`

@@ -1,6 +1,6 @@
 /**
- * What an operator can do about one scope. Nothing here is about the state of the deployment, such as a route's mode
- * or an API that is down: a scope's history cannot tell whether that still holds.
+ * What an operator can do about one scope. Nothing here is about the state of the deployment, such
+ * as a route's mode or an API that is down: a scope's history cannot tell whether that still holds.
  */
 import { groupBy } from '../../base/lists.ts'
 import { nothing, type Advice } from '../remedies/advice.ts'
@@ -18,11 +18,11 @@ import {
 import { urgencyOf, waitOf } from './urgency.ts'
 
 /**
- * Advice on everything that applies to a scope. There is at least one piece. "Nothing." comes at most once, as the
- * first, and only if no topic needs action.
+ * All advice that applies to a scope. The list is never empty. "Nothing." appears at most once, as
+ * the first item, and only if no topic needs action.
  */
 export function adviceOn(situation: Situation, overview?: Overview): Advice[] {
-  // A topic that needs no action begins with "Nothing.", and may go on with a choice.
+  // A topic that needs no action begins with "Nothing.", which an optional step may follow.
   const topics = [
     onPresentState(situation),
     ...adviseOnWrites(situation, overview),

@@ -1,9 +1,9 @@
 /**
- * Explains the state of the fence for the web UI and `fencing-proxy show`. This directory is pure, and also runs
- * in browsers.
+ * Explains the state of one scope for the web UI and `fencing-proxy show`. This directory is pure,
+ * and also runs in browsers.
  *
- * `situation.ts` works out who waits for what. `verdict.ts` and `advice.ts` put that into words. The past is only
- * drawn (`lanes.ts`) and listed (`history-lines.ts`).
+ * `situation.ts` works out who waits for what. `verdict.ts` and `advice.ts` put that into words.
+ * Past events are only drawn (`lanes.ts`) and listed (`history-lines.ts`).
  */
 import type { Advice } from '../remedies/advice.ts'
 import type { Overview, ScopeView } from '../views.ts'
@@ -15,7 +15,7 @@ import { describeMark, verdictOf } from './verdict.ts'
 
 /** The state of one scope, and what to do about it. All times are ms since 1970. */
 export interface Diagnosis {
-  /** Its mark, and who has set it when. */
+  /** The scope's mark, who set it, and when. */
   readonly mark: string
   /** Who owns the scope, and whether it is blocked. */
   readonly verdict: RichText
@@ -25,7 +25,10 @@ export interface Diagnosis {
   readonly advice: readonly Advice[]
 }
 
-/** `now` is by the clock that the view was made with. With an `overview`, the remedies fit the deployment. */
+/**
+ * `now` must come from the same clock as the times in `view`. With an `overview`, the remedies fit
+ * the deployment.
+ */
 export function diagnosisOf(
   view: ScopeView,
   settings: ScopeSettings,

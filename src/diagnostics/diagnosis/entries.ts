@@ -1,10 +1,16 @@
-/** What a history entry proves. The queries, the diagnosis and the table of `history` share these rules. */
+/**
+ * What a history entry proves. The queries, the diagnosis and the table of `history` share these
+ * rules.
+ */
 import type { HistoryEntry, HistoryEvent } from '../history/history.ts'
 
 /** The `result` of stale and unissued writes on a route that only observes. */
 export const OBSERVED = 'observed'
 
-/** Whether the entry says who had the lease of its token. In a manual change, the token is the next mark. */
+/**
+ * Whether the entry says who held the lease of its token. A manual change does not, because its
+ * token is the new mark.
+ */
 export function namesHolder({ event, token, holder }: HistoryEntry): boolean {
   return LEASE_EVENTS.includes(event) && token !== undefined && holder !== undefined
 }
@@ -15,12 +21,17 @@ export const LEASE_ENDS: HistoryEvent[] = ['lease_expired', 'lease_released', 'l
 
 const LEASE_EVENTS: HistoryEvent[] = ['lease_granted', ...LEASE_ENDS]
 
-/** Whether these are writes whose token was verified. Anybody can send the number of a holder's token. */
+/**
+ * Whether these are writes whose token was verified. Anybody can send the number of a holder's
+ * token.
+ */
 export function hasVerifiedToken({ event, token, result }: HistoryEntry): boolean {
   if (token === undefined) return false
-  // The other reasons also occur before the verification, or in spite of it on a route that only observes.
+  // Only `repeated` proves it. The other reasons also occur before the token is verified, or
+  // regardless of the verification on a route that only observes.
   if (event === 'write_refused') return result === 'repeated'
-  // After a reload, a write may wait before its token is verified, and its client may give up there.
+  // After a reload, a write may wait before its token is verified, and its client may give up
+  // there.
   if (event === 'barrier_timeout') return result !== 'left'
   return VERIFIED.includes(event)
 }
@@ -39,7 +50,10 @@ export function causeOf({ event, result = 'refused' }: HistoryEntry): string | u
   return event === 'write_refused' || event === 'write_passed' ? result : undefined
 }
 
-/** Says when writes that were let through are refused. Some pass on an enforcing route too, if the settings ask for it. */
+/**
+ * Says under which settings these forwarded writes would be refused. Some writes pass on an
+ * enforcing route too, if a setting asks for that.
+ */
 export function wouldBeRefused({ result }: HistoryEntry): string {
   const mayBeMeant = result === 'missing' || result === 'unscoped' || result === 'unmatched'
   return `would be refused ${mayBeMeant ? 'by default' : 'in enforce mode'}`
@@ -51,8 +65,9 @@ export function isOverlapped({ event, result }: HistoryEntry): boolean {
 }
 
 /**
- * A write that a takeover aborted after its first byte is recorded as `outcome_unknown` and as `superseded`. This
- * leaves it only in the first, which gets the mark of the second.
+ * Removes double records of one write. If a takeover aborts a write after its first byte, the
+ * history records both `outcome_unknown` and `superseded`. This counts the write only as
+ * `outcome_unknown`, and copies the mark of the `superseded` entry there.
  */
 export function withoutDoubles(entries: readonly HistoryEntry[]): HistoryEntry[] {
   const single = [...entries]

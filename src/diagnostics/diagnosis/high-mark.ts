@@ -1,8 +1,8 @@
 /**
  * Recognizes a mark that is higher than the lock service's counter.
  *
- * A stale worker repeats one token, which is a few steps below the mark. Under a wrong mark, new owners come
- * with ever higher tokens, and all are still far below it.
+ * A stale worker repeats one token, which is a few steps below the mark. Under a wrong mark, new
+ * owners come with ever higher tokens, and all are still far below it.
  */
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { groupsByKey, unique } from '../../base/lists.ts'
@@ -12,12 +12,15 @@ import type { ScopeView } from '../views.ts'
 import { MINUTE } from '../words.ts'
 import { OBSERVED } from './entries.ts'
 
-/** Tokens that have never owned the scope, and were stale in ascending order. */
+/**
+ * The evidence that a mark is too high: stale tokens that came in ascending order, and are not
+ * known to have owned the scope.
+ */
 export interface HighMark {
   readonly count: number
   readonly first: Token
   readonly last: Token
-  /** The last was forwarded, because its route only observed. */
+  /** Whether the last token's write was forwarded, because its route only observed. */
   readonly isObserved: boolean
 }
 
@@ -30,15 +33,24 @@ interface RefusedToken {
   readonly isObserved: boolean
 }
 
-/** How many rising tokens count as evidence: below an outlier, below an unused mark, and below a mark in use. */
+/**
+ * How many rising tokens count as evidence. Fewer are needed if the mark is an outlier (see
+ * `isOutlier`), or if it is unused: no owner has written since the first of these tokens.
+ */
 const NEEDED = { outlier: 2, unused: 3, used: 5 }
 
-/** Tokens that would reach the mark within this many of their own steps are merely late. */
+/**
+ * Tokens within this many steps of the mark are merely late. A step is the average difference
+ * between successive rising tokens.
+ */
 const NEAR_STEPS = 10n
 
 const OUTLIER = 1_000n
 
-/** A client that sends timestamps keeps raising the mark. Refusals under its earlier marks count for this long. */
+/**
+ * A client that sends timestamps keeps raising the mark. Refusals under its earlier marks count for
+ * this long.
+ */
 const EARLIER_MARK_MS = 5 * MINUTE
 
 export function highMarkOf(view: ScopeView, now: number): HighMark | undefined {
@@ -47,7 +59,8 @@ export function highMarkOf(view: ScopeView, now: number): HighMark | undefined {
   if (current === undefined || view.raisedBy?.holder !== undefined) return undefined
   const { history } = sinceReset(view)
   const isOngoing = refusalsIn(history).some((one) => now - one.until < relevantMs(one, current))
-  // Another replica may have the entry of a reset, but a mark above the current one also shows it.
+  // Drop the entries whose mark is above the current one. They predate a reset, whose own entry may
+  // be in another replica's history.
   const relevant = history.filter(({ mark = '' }) => (parseToken(mark) ?? current) <= current)
   if (!isOngoing) return undefined
   const refusals = withoutCured(relevant, current, now)
@@ -56,7 +69,8 @@ export function highMarkOf(view: ScopeView, now: number): HighMark | undefined {
 
 /**
  * Whether earlier refusals have expired, the owner has written since, and the later refusals only
- * repeat their tokens. A new token is new evidence, so that those of a weekly job still add up.
+ * repeat the expired tokens. A new token is new evidence, so the refusals of a weekly job still add
+ * up.
  */
 function repeatsExpired(
   history: readonly HistoryEntry[],
@@ -79,8 +93,9 @@ function hasWriteAfter(history: readonly HistoryEntry[], at: number): boolean {
 }
 
 /**
- * A late write must not add up with the refusals of a finding that has ended. Single refusals under
- * earlier marks still add up, because a client that sends timestamps keeps raising the mark.
+ * The refusals that still count as evidence. Drops those of a finding that has ended, so that a
+ * late write does not add up with them. Single refusals under earlier marks still add up, because a
+ * client that sends timestamps keeps raising the mark.
  */
 function withoutCured(
   history: readonly HistoryEntry[],
@@ -98,16 +113,18 @@ function withoutCured(
 }
 
 /**
- * For how long a stale write shows that the current mark is wrong. Under that mark it counts until the next day, so that
- * a nightly job is still listed. So does an observed outlier, because nobody notices it before the switch to enforcing.
+ * How long a stale write counts as evidence that the current mark is wrong. A write under the
+ * current mark counts for 26 hours, so that a nightly job is still listed. So can an observed write
+ * under an earlier mark that was an outlier, because nobody notices it before the route enforces.
  */
 function relevantMs({ token, mark, isObserved }: RefusedToken, current: Token): number {
   if (mark === current) return NIGHTLY_MS
   const { generation, number } = splitToken(mark)
-  // `store resume` sets the number 0, and a takeover since then shows that new owners get through.
+  // `store resume` sets a mark whose number is 0. A takeover since then shows that new owners get
+  // through.
   if (mark > current || generation !== splitToken(current).generation || number === 0n) return 0
   if (isOutlier(mark, token)) return isObserved ? NIGHTLY_MS : EARLIER_MARK_MS
-  // So does a takeover in a generation that the refused tokens lack.
+  // A takeover in a higher generation than the refused token's shows that too.
   return splitToken(token).generation === generation ? EARLIER_MARK_MS : 0
 }
 
@@ -122,7 +139,10 @@ export function resetOf({ history, mark }: ScopeView): HistoryEntry | undefined 
   return history.find(({ event, token }) => event === 'reset_by_hand' && token === mark)
 }
 
-/** The scopes among these entries whose whole history `highMarkOf` should see, the most likely first. */
+/**
+ * Selects the scopes whose mark may be too high, the most likely first. `highMarkOf` should then
+ * examine a longer history of each.
+ */
 export function suspectsIn(entries: readonly HistoryEntry[]): string[] {
   const scopes = [...groupsByKey(entries, ({ scope }) => scope)]
   const rising = scopes.filter(([, history]) => risingTokensIn(history) !== undefined)
@@ -150,14 +170,17 @@ function risingTokensIn(
   if (first === undefined || last === undefined) return undefined
   const isUsed = hasWriteAfter(history, first.at)
   const kind = isOutlier(last.mark, last.token) ? 'outlier' : isUsed ? 'used' : 'unused'
-  // Tokens near their mark were ordinary late writes, perhaps from before it went wrong.
+  // Tokens near their mark were ordinary late writes, perhaps from before the mark became too high.
   const step = (last.token - first.token) / BigInt(Math.max(1, rising.length - 1))
   const far = rising.filter(({ mark }) => mark - last.token > NEAR_STEPS * step)
   if (far[0] === undefined || far.length < NEEDED[kind]) return undefined
   return { count: far.length, first: far[0].token, last: last.token, isObserved: last.isObserved }
 }
 
-/** The first refusal of each token, if no token that came later is lower. */
+/**
+ * Takes the first refusal of each token, and drops those that a lower new token follows. So the
+ * tokens of the result ascend.
+ */
 function lastAscent(refusals: readonly RefusedToken[]): RefusedToken[] {
   const seen = new Set<Token>()
   const rising: RefusedToken[] = []

@@ -1,4 +1,7 @@
-/** The lines in which `history`, `show` and the page list history entries. Their texts are not sanitized. */
+/**
+ * The lines in which `history`, `show` and the page list history entries. Their texts are not
+ * sanitized.
+ */
 import type { HistoryEntry, HistoryEvent } from '../history/history.ts'
 import type { Tone } from '../words.ts'
 import { wasLetThrough, withoutDoubles, wouldBeRefused } from './entries.ts'
@@ -17,11 +20,11 @@ export interface HistoryLine {
   readonly address: string
   /** The request, and its result. */
   readonly what: string
-  /** Only of a write that was interrupted. The log of the API may say what became of it. */
+  /** Set only for an interrupted write, because the API's log may say what became of it. */
   readonly requestId: string | undefined
 }
 
-/** Both have the newest first. */
+/** Both `entries` and the result are newest first. */
 export function historyLinesOf(entries: readonly HistoryEntry[]): HistoryLine[] {
   return folded(withoutDoubles(entries)).map((entry) => {
     const { until, scope = '', event, count, token = '', mark = '' } = entry
@@ -103,7 +106,10 @@ function whoOf({ by, holder, client, remote }: HistoryEntry): string {
 
 const example = (text: string) => (text === '' ? '' : `e.g. ${text}`)
 
-/** Only accepted writes are merged across senders, and their holder is certain. */
+/**
+ * The history merges only accepted writes across senders, so only their sender is shown as an
+ * example. Their holder is still certain.
+ */
 function senderCells(line: Folded): Pick<HistoryLine, 'who' | 'address'> {
   const who = whoOf(line)
   const address = line.remote === who ? '' : (line.remote ?? '')

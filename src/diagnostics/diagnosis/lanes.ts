@@ -21,8 +21,11 @@ export interface Lane {
 }
 
 /**
- * `owns`: an active owner. `quiet`: a silent owner. `over`: no longer the owner. `open`: has a write in flight.
- * `waits`: blocked by another client.
+ * - `owns`: an active owner.
+ * - `quiet`: a silent owner.
+ * - `over`: no longer the owner.
+ * - `open`: has a write in flight.
+ * - `waits`: blocked by another client.
  */
 export interface Span {
   readonly is: 'owns' | 'quiet' | 'over' | 'open' | 'waits'
@@ -63,11 +66,11 @@ function laneOf(situation: Situation, owner: Owner): Lane {
 }
 
 /**
- * When an ownership ended: with its lease, or when a takeover or an operator raised the mark. The token of an ended
- * lease stays the mark until then, but anyone can acquire the scope.
+ * When an ownership ended: when its lease ended, or when a takeover or an operator raised the mark.
+ * An ended lease counts although its token is still the mark, because anyone can acquire the scope.
  */
 function ownedUntil({ view, owners }: Situation, owner: Owner): number | undefined {
-  // A reset has undone a raise above the current mark.
+  // Ignore raises above the current mark, because a reset has undone them.
   const raises = view.history.filter(
     ({ event, token = '' }) =>
       event === 'raised_by_hand' && isOlder(owner.token, token) && !isOlder(view.mark, token),
@@ -148,7 +151,6 @@ function sendTimesOf({ view }: Situation, owner: Owner): number[] {
   return own.map(({ since }) => Date.parse(since))
 }
 
-/** Lanes of the clients that request the lease. */
 function requesterLanes(situation: Situation): Lane[] {
   const { now, waiting, blocker } = situation
   const isSoon = waitOf(situation) === 'soon'

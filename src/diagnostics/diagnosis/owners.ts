@@ -19,7 +19,10 @@ export interface Owner {
 
 const ENDS: HistoryEvent[] = [...LEASE_ENDS, 'released_by_hand']
 
-/** Events whose token belongs to an owner. Tokens of other events may be invented, or were never recorded. */
+/**
+ * Events whose token belongs to an owner. Tokens of other events may be invented, or were never
+ * recorded.
+ */
 const OF_OWNERS: HistoryEvent[] = [...TAKES_OVER, ...LEASE_ENDS, ...VERIFIED, 'barrier_timeout']
 
 export function isOlder(token: string, than: string): boolean {
@@ -49,7 +52,7 @@ export function ownersOf(view: ScopeView): { owners: Owner[]; owner: Owner } {
 /** The token of the owner that an entry is about. */
 function ownersTokenOf(view: ScopeView, entry: HistoryEntry): string | undefined {
   const { event, token, mark } = entry
-  // The mark has risen past the holder's token then.
+  // In this entry, `token` is the new mark, and `mark` is the former holder's token.
   if (event === 'released_by_hand') return mark
   // A client that gave up early may have invented a token above the mark.
   if (event === 'barrier_timeout' && !hasVerifiedToken(entry) && isOlder(view.mark, token ?? ''))
@@ -78,7 +81,10 @@ export function wasSetManually(view: ScopeView): boolean {
   return view.raisedBy?.by !== undefined || wasResumed(view)
 }
 
-/** `store resume` raises marks to the start of a generation. It records no raiser, and leaves `raisedAt` as it was. */
+/**
+ * `store resume` raises marks to the start of a generation. It records no raiser, and leaves
+ * `raisedAt` as it was.
+ */
 export function wasResumed({ mark, raisedBy }: ScopeView): boolean {
   return raisedBy === undefined && beginsGeneration(parseToken(mark))
 }
@@ -102,8 +108,8 @@ function nameOf(
 }
 
 /**
- * The client that gets the lease once older writes have ended. Its token is already the mark, but nobody holds the
- * lease yet.
+ * The client that gets the lease once older writes have ended. Its token is already the mark, but
+ * nobody holds the lease yet.
  */
 export function grantingTo({ lease, asking, raisedBy, raisedAt }: ScopeView): AskView | undefined {
   if (lease !== undefined) return undefined
@@ -115,7 +121,7 @@ export function grantingTo({ lease, asking, raisedBy, raisedAt }: ScopeView): As
 
 export const SOMEBODY = 'somebody'
 
-/** Names the sender of a request without using its token. */
+/** The display name of a request's sender. The request's token is not used to identify it. */
 export function senderOf({
   holder,
   client,
@@ -135,8 +141,8 @@ export function sendersOf(entries: readonly HistoryEntry[]): string {
 const NOWHERE: ReadonlySet<string> = new Set(['unix:', 'unknown'])
 
 /**
- * Whether this token never reached a client: the lease was abandoned first, and the same client retried. Each
- * attempt gets a new token.
+ * Whether this token never reached a client: the lease was abandoned first, and the same client
+ * retried. Each attempt gets a new token.
  */
 function isAttempt({ entries, name }: Owner, next: Owner | undefined): boolean {
   if (next === undefined || entries.length === 0) return false

@@ -1,4 +1,4 @@
-/** Finds out why a scope's writes were refused, or would have been, and takes the remedies from their table. */
+/** Finds out why a scope's writes were refused, or would have been, and looks up the remedies. */
 import { groupBy, sumBy } from '../../base/lists.ts'
 import { parseToken } from '../../base/token.ts'
 import { nameReason, nameRequest } from '../findings/wording.ts'
@@ -50,7 +50,10 @@ function contextOf(entries: readonly HistoryEntry[]): Context {
   return { who: sendersOf(entries), request, route }
 }
 
-/** Says in plain sentences who has tried to write to a scope that has no mark, and what they should change. */
+/**
+ * Says in plain sentences who has tried to write to a scope that has no mark, and what they should
+ * change.
+ */
 export function describeUnowned(
   known: Pick<ScopeView, 'history' | 'trouble'>,
   overview: Context['overview'],
@@ -59,7 +62,8 @@ export function describeUnowned(
     const [newest] = entries
     const count = sumBy(entries, (entry) => entry.count)
     const writes = `${countOf(count, 'write')} of ${sendersOf(entries)}`
-    // A write that passed may be meant to, and this text has no room to say so.
+    // Give no remedy. A setting may let these writes pass on purpose, and this text has no room to
+    // say so.
     if (wasLetThrough(newest)) return [`${writes} ${wouldBeRefused(newest)}: ${nameReason(cause)}.`]
     const steps = remedyFor(cause, { ...contextOf(entries), overview })
     const inWords = firstRemedy(steps).filter(({ command }) => command === undefined)
@@ -71,12 +75,18 @@ export function describeUnowned(
   return [...sentences, ...gaps(known).map(plainText)]
 }
 
-/** A stale token may be that of a former owner. The others are in the store, the API or the network. */
+/**
+ * Causes that do not show a client's mistake. A stale token may belong to a former owner. The other
+ * causes lie in the store, the API or the network.
+ */
 const NO_MISTAKES = new Set(['stale', 'busy', 'unavailable', 'unreachable', 'incomplete'])
 
 const MAX_CAUSES = 6
 
-/** Groups the entries that show a mistake of their client by cause, and by whether they were forwarded. */
+/**
+ * Groups the entries that show a mistake of their client by cause, and by whether they were
+ * forwarded.
+ */
 function mistakesIn(history: readonly HistoryEntry[]) {
   return groupBy(history, (entry) => `${causeOf(entry)} ${wasLetThrough(entry)}`)
     .flatMap((entries) => {
@@ -107,7 +117,7 @@ function onStaleWrites(
   remedy: Remedy,
 ): Advice[] {
   const { view, settings, highMark, lacksGeneration, now } = situation
-  // With leases, the next request for one gets a token above the mark.
+  // With leases, the next lease request gets a token above the mark.
   const isExternal = settings.leases !== true && view.raisedBy?.holder === undefined
   const isFarBelow = ({ token = '' }: HistoryEntry) =>
     isOutlier(parseToken(view.mark), parseToken(token))

@@ -20,15 +20,21 @@ export interface Situation {
   readonly settings: ScopeSettings
   readonly now: number
   readonly owners: readonly Owner[]
-  /** The one with the newest token. */
+  /** The owner whose token is the mark. */
   readonly owner: Owner
-  /** The newest owner if it waits, then the clients with a pending lease request, longest wait first. */
+  /**
+   * The newest owner if it waits, then the clients with a pending lease request, longest wait
+   * first.
+   */
   readonly waiting: readonly Waiting[]
-  /** What they wait for, or would have to wait for. */
+  /** What the clients in `waiting` wait for, or what a new client would have to wait for. */
   readonly blocker: Blocker | undefined
   /** Set if the mark seems to be wrong. */
   readonly highMark: HighMark | undefined
-  /** `store resume` has set the mark, and new owners still come with tokens of an earlier generation. */
+  /**
+   * `store resume` has set the mark, and new owners still come with tokens of an earlier
+   * generation.
+   */
   readonly lacksGeneration: boolean
 }
 
@@ -43,15 +49,21 @@ export function scopeSettingsOf({ settings, leases }: Overview): ScopeSettings {
 export interface Waiting {
   readonly who: string
   readonly since: number
-  /** It has the newest token already. */
+  /** Whether the client already has the newest token. */
   readonly owns: boolean
   /** True if its request is pending, false if it has to ask again. */
   readonly queues: boolean
 }
 
-/** `unblockedBy`: when the scope is free at the latest, if that is known. */
+/**
+ * What keeps a new owner waiting. `unblockedBy` is the latest time at which the scope becomes free,
+ * if that is known.
+ */
 export type Blocker =
-  /** Older writes have not ended, the oldest first. The proxy gives up on the last of them at `endsBy`. */
+  /**
+   * Older writes have not ended, the oldest first. The proxy gives up on the last of them at
+   * `endsBy`.
+   */
   | {
       readonly is: 'writes'
       readonly writes: readonly [WriteView, ...WriteView[]]
@@ -59,7 +71,10 @@ export type Blocker =
       readonly endsBy: number | undefined
       readonly unblockedBy: number | undefined
     }
-  /** The upstream may still apply an older write. It has no `token` if an earlier run or a silent replica sent it. */
+  /**
+   * The upstream may still apply an older write. It has no `token` if an earlier run or a silent
+   * replica sent it.
+   */
   | { readonly is: 'settling'; readonly token: string | undefined; readonly unblockedBy: number }
   /** Older writes may be in flight at another replica, or from before a restart. */
   | { readonly is: 'unseen'; readonly unblockedBy: undefined }
@@ -79,7 +94,7 @@ export type Behind<Kind extends Blocker['is']> = Extract<Blocker, { is: Kind }>
 /** A client that was turned away within this time may still want the scope. */
 export const ASKS_AGAIN = 5 * MINUTE
 
-/** Holders of longer leases may not renew them at all, or only once in hours. */
+/** The holder of a lease with a longer TTL may renew it only once in hours, or never. */
 const LONG_LEASE = 15 * MINUTE
 
 /** The holder of a long lease that was never renewed counts as silent after this time. */
@@ -94,13 +109,16 @@ export function situationOf(whole: ScopeView, settings: ScopeSettings, now: numb
   const isOwnerWaiting = waiting.some(({ owns }) => owns)
   const blocker = blockerOf(view, settings, owner, isOwnerWaiting, now)
   const rising = highMarkOf(view, now)
-  // Such a mark is meant to be above all earlier tokens, and no reset lowers it.
+  // A mark from `store resume` is meant to be above all earlier tokens, and no reset lowers it.
   const lacksGeneration = rising !== undefined && wasResumed(view)
   const highMark = lacksGeneration ? undefined : rising
   return { view, settings, now, owners, owner, waiting, blocker, highMark, lacksGeneration }
 }
 
-/** The display name of a token's owner. Adds the token if an earlier owner has the same name as the newest. */
+/**
+ * The display name of a token's owner. Adds the token if an earlier owner has the same name as the
+ * newest.
+ */
 export function ownerName({ owners, owner }: Situation, token: string): string {
   const name = owners.find((each) => each.token === token)?.name
   if (name === undefined) return `token ${readable(token)}`
@@ -122,7 +140,10 @@ function waitsOf(view: ScopeView, owner: Owner, now: number): Waiting[] {
   return [{ who: owner.name ?? `token ${readable(owner.token)}`, since, owns: true, queues }]
 }
 
-/** When this owner gave up earlier lease requests behind the same writes. Each had a token of its own. */
+/**
+ * The times at which this owner abandoned earlier lease requests that waited for the same writes.
+ * Each request had a token of its own.
+ */
 function abandonedAt(view: ScopeView, { name }: Owner, now: number): number[] {
   const { history, writes } = view
   // A lease is granted only when all older writes have settled.
@@ -136,7 +157,7 @@ function abandonedAt(view: ScopeView, { name }: Owner, now: number): number[] {
     .map(({ at }) => Date.parse(at))
 }
 
-/** The scope that keeps writes waiting here, if nothing in this one does. */
+/** The other scope that blocks the writes waiting here, if nothing in this scope blocks them. */
 function otherScopeOf({ waits }: ScopeView): string | undefined {
   return waits.every(({ waitsIn }) => waitsIn !== undefined) ? waits[0]?.waitsIn : undefined
 }
@@ -147,13 +168,16 @@ function isStillBlocked(view: ScopeView, { entries }: Owner, now: number): boole
     ({ event }) => event === 'barrier_timeout' || event === 'lease_abandoned',
   )
   if (timeout === undefined) return false
-  // A settle may last much longer than any client retries.
+  // Do not apply `ASKS_AGAIN`: a write may settle for much longer than any client keeps retrying.
   if (settlingOf(view, now) !== undefined) return true
   const isBlocked = view.writes.some(({ token }) => isOlder(token, view.mark))
   return isBlocked && now - Date.parse(timeout.until) < ASKS_AGAIN
 }
 
-/** The clients with a pending request for the lease, one for each holder name. One that was refused may have exited. */
+/**
+ * The clients with a pending lease request, one for each holder name. Clients whose request was
+ * refused are left out, because they may have exited.
+ */
 function asksOf(view: ScopeView): Waiting[] {
   const granting = grantingTo(view)
   const owner = view.lease?.holder ?? granting?.holder ?? view.raisedBy?.holder
@@ -167,7 +191,9 @@ function asksOf(view: ScopeView): Waiting[] {
   }))
 }
 
-/** How long newer owners wait after these writes have timed out. Older replicas do not report it. */
+/**
+ * How long newer owners wait after these writes have timed out. Older replicas do not report it.
+ */
 export function settleMsOf(writes: readonly WriteView[], settings: Settings): number {
   return Math.max(...writes.map(({ settleMs }) => settleMs ?? settings.settleMs))
 }
@@ -181,7 +207,7 @@ function blockerOf(
 ): Blocker | undefined {
   const open = openWritesOf(view, settings, now)
   const settling = settlingOf(view, now)
-  // Of the two, the one that ends later counts.
+  // If older writes are both open and settling, report those that block for longer.
   const settlesLast =
     settling !== undefined && settling.unblockedBy > (open?.unblockedBy ?? Infinity)
   const older = settlesLast ? settling : (open ?? settling)

@@ -1,4 +1,4 @@
-/** The lists of scopes on the page. The overall status is in `../status/`. */
+/** Builds the lists of scopes on the page. `../status/` builds the overall status. */
 import { groupBy } from '../../base/lists.ts'
 import { nameReason } from '../findings/wording.ts'
 import type { Overview, RecentEntry } from '../views.ts'
@@ -24,7 +24,10 @@ interface Line {
 /** Limits each list of past events. */
 const MAX_LINES = 10
 
-/** The groups that have a scope, the most urgent first. Each scope is in the first group that it belongs to. */
+/**
+ * The groups that have a scope, the most urgent first. Each scope is in the first group that it
+ * belongs to.
+ */
 export function groupScopes(overview: Overview): Group[] {
   const now = Date.parse(overview.now)
   const situations = overview.busy
@@ -38,7 +41,7 @@ export function groupScopes(overview: Overview): Group[] {
   const recent = (isListed: (entry: RecentEntry) => boolean) =>
     describeRecent(overview.recent.filter(isListed), now)
   const [stuck, blocked] = [busy('stuck'), busy('waiting')]
-  // These would distract from the waits.
+  // Omit new owners while scopes are blocked, because they would distract from the waits.
   const owners =
     stuck.length + blocked.length > 0 ? [] : recent(({ event }) => TAKES_OVER.includes(event))
   const groups: Group[] = [
@@ -72,7 +75,7 @@ function describeState({ view, now, blocker, waiting: [first] }: Situation): str
   return `${first.who} has waited for ${duration(now - first.since)}`
 }
 
-/** The newest entry of each scope. The scope's own history has the others. */
+/** Describes the newest entry of each scope. The scope's own history lists the other entries. */
 function describeRecent(entries: readonly RecentEntry[], now: number): Line[] {
   const newestFirst = entries.toSorted((a, b) => b.until.localeCompare(a.until))
   const lines = groupBy(newestFirst, ({ scope }) => scope).flatMap(([entry]) => {

@@ -1,4 +1,6 @@
-/** How urgent the state of a scope is. The findings, the page and `show` all use this one judgement. */
+/**
+ * How urgent the state of a scope is. The findings, the page and `show` all use this one judgement.
+ */
 import type { WriteView } from '../views.ts'
 import { MINUTE } from '../words.ts'
 import { ASKS_AGAIN, isUnowned, type Blocker, type Situation, type Waiting } from './situation.ts'
@@ -8,13 +10,19 @@ export type Urgency =
   | 'stuck'
   /** New owners are refused, or would be, because the mark is too high. */
   | 'high mark'
-  /** A client has a long wait, or a silent holder's lease keeps clients out. The settings allow that. */
+  /**
+   * A client has a long wait, or a silent holder's lease keeps clients out. The settings allow
+   * that.
+   */
   | 'waiting'
   /** A client is waiting, but not for long. */
   | 'soon'
   /** A client is waiting for an active holder to release the lease. */
   | 'queued'
-  /** An operator has made the last owner's token stale, but that owner still uses it. There is no new owner. */
+  /**
+   * An operator has made the last owner's token stale, but that owner still uses it. There is no
+   * new owner.
+   */
   | 'locked out'
   /** No client is waiting, but the API has not responded to a write for a long time. */
   | 'slow'
@@ -23,12 +31,18 @@ export type Urgency =
 /** Writes and takeovers that take less than this are normal. */
 export const LONG = 10_000
 
-/** A wait that ends within this time is not worth a warning, unless it is behind an unanswered write. */
+/**
+ * A wait that ends within this time is not worth a warning, unless it is behind an unanswered
+ * write.
+ */
 const SOON = 30_000
-/** The same for a settle, which by default lasts up to a minute. */
+/** Like `SOON`, for a wait behind a settling write, which by default lasts up to a minute. */
 const ROUTINE_SETTLE = 2 * MINUTE
 
-/** A wait may end this much later than the settings say: commits take time, and the clocks of replicas differ. */
+/**
+ * A wait may end this much later than the settings say: commits take time, and the clocks of
+ * replicas differ.
+ */
 const TOLERANCE = 30_000
 
 export function urgencyOf(situation: Situation): Urgency {
@@ -41,12 +55,15 @@ export function urgencyOf(situation: Situation): Urgency {
     ({ event, until }) => event === 'stale_write' && now - Date.parse(until) < MINUTE,
   )
   const isLockedOut = (lacksGeneration || isStillWriting) && isUnowned(situation, view.mark)
-  // With leases, the next request for one gets a token above the mark.
+  // With leases, the next lease request gets a token above the mark.
   if (isLockedOut && !settings.leases) return 'locked out'
   return unansweredMs(view.writes, now) > SOON ? 'slow' : 'none'
 }
 
-/** Whether a silent holder keeps the lease for long, and a request for it was just refused. Nobody need wait for it. */
+/**
+ * Whether a silent holder's lease will not expire soon, and a request for it was recently refused.
+ * This applies even if no request is pending.
+ */
 function keepsOthersOut({ view, blocker, now }: Situation): boolean {
   if (blocker?.is !== 'lease' || !blocker.isSilent) return false
   const ask = view.history.find(
@@ -66,13 +83,14 @@ export function waitOf(situation: Situation): 'stuck' | 'waiting' | 'soon' | 'qu
   const leftMs = (blocker.unblockedBy ?? Infinity) - now
   if (blocker.is === 'settling') return leftMs <= ROUTINE_SETTLE ? 'soon' : 'waiting'
   const isNew = blocker.is !== 'lease' && now - first.since < LONG
-  // Such a wait ends with a timeout, and a new owner must not end the warning about a silent API.
+  // A wait behind a long unanswered write ends with a timeout, so it is not `soon`. Also, a new
+  // owner's arrival must not end the warning about a silent API.
   const silentMs = blocker.is === 'writes' ? unansweredMs(blocker.writes, now) : 0
   if (silentMs > (isNew ? SOON : LONG)) return 'waiting'
   return isNew || leftMs <= SOON ? 'soon' : 'waiting'
 }
 
-/** When the settings say that this blocker is gone. */
+/** The time by which the blocker should be gone, according to the settings. */
 function dueAt({ view, settings }: Situation, first: Waiting, blocker: Blocker): number {
   if (blocker.is === 'writes' && blocker.endsBy !== undefined) return blocker.endsBy
   if (blocker.unblockedBy !== undefined) return blocker.unblockedBy
@@ -82,14 +100,15 @@ function dueAt({ view, settings }: Situation, first: Waiting, blocker: Blocker):
   return since + (longestWaitMs ?? Math.max(takeoverTimeoutMs, responseTimeoutMs + settleMs))
 }
 
-/** Since when the API has owed this write a response. Undefined if it owes none. */
+/** When this write began to wait for the API's response. Undefined if it is not waiting for one. */
 export function unansweredSince({ silentSince, since, endsBy }: WriteView): number | undefined {
   if (silentSince !== undefined) return silentSince === null ? undefined : Date.parse(silentSince)
-  // Replicas of 0.3.0 do not say. But only a WebSocket has no deadline.
+  // Replicas of 0.3.0 send no `silentSince`. Count each write with a deadline as unanswered,
+  // because only a WebSocket has none.
   return endsBy === undefined ? undefined : Date.parse(since)
 }
 
-/** The longest time for which the API has owed one of these writes a response. */
+/** The longest time for which one of these writes has waited for the API's response. */
 export function unansweredMs(writes: readonly WriteView[], now: number): number {
   return writes.reduce((ms, write) => Math.max(ms, now - (unansweredSince(write) ?? now)), 0)
 }

@@ -1,8 +1,10 @@
 /**
- * Draws every conclusion about the deployment. Pure. The page, `status` and `show` only put the result into words.
+ * Derives all findings about the deployment from the evidence. Pure. The page, `status` and `show`
+ * only put the result into words.
  *
- * Each rule looks at the evidence on its own, so no finding can hide another. The proxy is healthy only if all
- * findings are notes. That takes evidence too: without a fenced write that has succeeded, there is a warning.
+ * Each rule examines the evidence independently, so no finding can hide another. The proxy is
+ * healthy only if all findings are notes. Health needs evidence too: until a fenced write has
+ * succeeded, there is a warning.
  */
 import type { Evidence } from './evidence.ts'
 import type { Finding, Severity } from './finding.ts'
@@ -45,7 +47,10 @@ const URGENCY = Object.keys(KINDS)
 
 const SEVERITIES: readonly Severity[] = ['action', 'warning', 'note']
 
-/** `not_enforcing` is a warning, but it introduces the findings about what enforcing would refuse. */
+/**
+ * The sort key of a finding. `not_enforcing` is a warning, but ranks with the actions, because it
+ * introduces the findings about what enforcing would refuse.
+ */
 function rank({ kind, severity }: Finding): number {
   const place = kind === 'not_enforcing' ? 0 : SEVERITIES.indexOf(severity)
   return place * URGENCY.length + URGENCY.indexOf(kind)
@@ -57,7 +62,10 @@ export const METRIC_KINDS = Object.entries(KINDS).flatMap(([kind, { judgedBy }])
 
 type OwnEvidence = Pick<Evidence, 'now' | 'config' | 'routes' | 'reports' | 'settlingMs'>
 
-/** For `fencing_findings`: how many findings of each kind need action, by what this replica has in memory. */
+/**
+ * Counts the findings of each kind that need action, for the metric `fencing_findings`. Uses only
+ * what this replica has in memory.
+ */
 export function countFindings(own: OwnEvidence): Record<string, number> {
   const { fence, upstream } = own.config
   const { settleMs, takeoverTimeoutMs } = fence

@@ -1,4 +1,7 @@
-/** Selects the recent writes that count for or against a route, and merges those of all replicas. Pure. */
+/**
+ * Selects the recent writes that count for or against a route, and merges those of all replicas.
+ * Pure.
+ */
 import { groupBy, sumBy } from '../../base/lists.ts'
 import { longestWaitMs } from '../../config/settle.ts'
 import { recentOf } from '../records/recent.ts'
@@ -10,20 +13,25 @@ export interface CountedWrite extends RecentWrite {
   readonly route: string
   /** Undefined for the responding replica. */
   readonly replica: string | undefined
-  /** See `laterThan`. More such writes may have come just before. */
+  /** `laterThan` has reduced merged writes to the last one. Others may have come just before it. */
   readonly isPartial?: true
 }
 
-/** An owner counts as writing for this long after its last write, because a job may compute between its writes. */
+/**
+ * An owner counts as writing for this long after its last write, because a job may compute between
+ * its writes.
+ */
 const OWNER_WRITES_MS = 10 * 60_000
 
 /**
- * So many stale writes may follow an owner's write, before their token has met a second one. A former owner that wakes
- * up can send a burst of them. While no write to the route works, this applies to all of its scopes together.
+ * How many stale writes are tolerated after an owner's last write, because a former owner that
+ * wakes up can send a burst of them. Tokens that were already refused before that write do not
+ * count. The limit also applies to all scopes of a route together, from the route's last success
+ * on.
  */
 const MAX_FIRST_RETRIES = 100
 
-/** One list for each route, in the order of time. */
+/** Returns one list of writes for each route, oldest first. */
 export function countedWrites(evidence: Recorded): CountedWrite[][] {
   const { reports, config } = evidence
   const owners = lastTimes(reports.flatMap(({ records }) => records.owners ?? []))
@@ -56,23 +64,27 @@ export function inOrder<T extends RecentWrite>(writes: readonly T[]): T[] {
   return writes.toSorted((a, b) => a.until - b.until)
 }
 
-/** The writes that have certainly come after `at`. Of merged writes that began earlier, that is only the last. */
+/**
+ * Counts only what certainly came after `at`: merged writes that began before `at` are reduced to
+ * the last one.
+ */
 export function laterThan<T extends RecentWrite>(writes: readonly T[], at: number): T[] {
   return writes.map((one) =>
     one.since < at ? { ...one, count: 1, since: one.until, isPartial: true } : one,
   )
 }
 
-/** The last of these writes, from the time on when none is left out. */
+/** The writes after the last item with `isPartial`. No write is left out of that period. */
 export function completePart(writes: readonly CountedWrite[]): readonly CountedWrite[] {
   const at = latest(writes.filter(({ isPartial }) => isPartial).map(({ until }) => until))
   return at === 0 ? writes : completePart(after(writes, at))
 }
 
 /**
- * A former owner's retries are the fence at work, as long as the scope's owner also writes. That is certain for the
- * stale writes before the owner's last write. Those after it could also come from the only workers that are left, as
- * after a reset of the lock service. `workedAt` is the route's last success.
+ * Returns the stale writes that count against the route. A former owner's retries are expected as
+ * long as the scope's owner also writes, so stale writes before the owner's last write do not
+ * count. Later ones can count, because they may come from the only workers that are left, as after
+ * a reset of the lock service. `workedAt` is the time of the route's last success.
  */
 function withoutRetries<T extends StaleWrite>(
   stale: readonly T[],
@@ -107,7 +119,10 @@ function areTooMany(retries: readonly RecentWrite[]): boolean {
   return sumBy(retries, ({ count }) => count) > MAX_FIRST_RETRIES
 }
 
-/** A new owner that waits for older writes has not failed, unless it waits for longer than the settings allow. */
+/**
+ * Drops the writes that timed out at the barrier, because a new owner that waits has not failed. If
+ * the waits since the last success have lasted longer than `longestMs`, they count as `busy`.
+ */
 function withoutWaits(writes: readonly CountedWrite[], longestMs: number): CountedWrite[] {
   const lastWorked = writes.findLastIndex(({ result }) => result === WORKED)
   const open = writes.slice(lastWorked + 1).filter(({ result }) => result === WAITED)

@@ -1,4 +1,4 @@
-/** All that findings are drawn from. */
+/** The evidence from which findings are drawn. */
 import type { Condition } from '../../base/conditions.ts'
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { groupBy, maxBy } from '../../base/lists.ts'
@@ -20,7 +20,7 @@ export interface ReplicaReport {
   readonly modes: string
   /** Absent in 0.3.0. */
   readonly fencing?: ReturnType<typeof reportFencing>
-  /** Why it refuses some requests, if it does. */
+  /** Why the replica refuses some requests, if it does. */
   readonly storeTrouble?: string | undefined
   /** This and `historyCode` are absent up to 0.4.0. */
   readonly storeCode?: TroubleCode | undefined
@@ -33,7 +33,9 @@ export interface ReplicaReport {
   readonly possibleLosses?: readonly PossibleLoss[] | undefined
 }
 
-/** A mark in a shared store that is below a token in a replica's history. A reset may explain that. */
+/**
+ * A mark in a shared store that is below a token in a replica's history. A reset may explain that.
+ */
 export interface PossibleLoss {
   readonly scope: string
   readonly token: string
@@ -55,9 +57,9 @@ export interface Recorded {
 export interface Evidence extends Recorded {
   /** The other replicas, with the reason if one has sent no report. */
   readonly replicas: readonly ReplicaView[]
-  /** What the store says about them. */
+  /** The sessions of the other replicas, as the store reports them. */
   readonly sessions?: readonly OtherSession[]
-  /** The keys of the failures that have gone on for longer than is tolerated. */
+  /** The keys of the failures that have lasted longer than their `toleratedMs`. */
   readonly lasting?: ReadonlySet<string>
   /** The scopes that may need attention. */
   readonly busy: readonly ScopeView[]
@@ -74,7 +76,10 @@ export function routeRecords({ reports }: Pick<Recorded, 'reports'>): RouteRecor
   return reports.flatMap(({ records }) => records.routes)
 }
 
-/** A finding that is not checked live ends when its last evidence is no longer recent. */
+/**
+ * Whether `at` is within the last 26 hours. A finding that the proxy cannot check again expires
+ * when its last evidence is no longer recent.
+ */
 export function isRecent(at: number, now: number): boolean {
   return now - at < NIGHTLY_MS
 }
@@ -97,7 +102,7 @@ export function showExample({ method, path, sender, userAgent }: Example): Write
   return { method, path, sender, userAgent }
 }
 
-/** How many senders a finding names. */
+/** How many senders a finding lists at most. */
 export const NAMED_SENDERS = 5
 
 /** The different programs that have sent these writes. */

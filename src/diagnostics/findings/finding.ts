@@ -2,8 +2,9 @@
 import type { TroubleCode } from '../trouble.ts'
 
 /**
- * `action`: somebody has to do something, and `fencing-proxy status` exits with 1. `warning`: nothing needs to be done
- * now, but the proxy is not healthy. `note`: it is, and this is still worth knowing.
+ * - `action`: somebody has to do something, and `fencing-proxy status` exits with 1.
+ * - `warning`: nothing needs to be done now, but the proxy is not healthy.
+ * - `note`: worth knowing, but does not make the proxy unhealthy.
  */
 export type Severity = 'action' | 'warning' | 'note'
 
@@ -34,7 +35,10 @@ interface Judged {
   readonly severity: Severity
 }
 
-/** The proxy refuses some requests, because its store fails or it is stopping. A start, a stop and a short delay are warnings. */
+/**
+ * The proxy refuses some requests, because its store fails or it is stopping. A start, a stop and a
+ * short delay are warnings.
+ */
 export interface StoreFailing extends Judged {
   readonly kind: 'store_failing'
   /** Absent for the responding replica. */
@@ -44,13 +48,16 @@ export interface StoreFailing extends Judged {
   readonly code?: TroubleCode | undefined
 }
 
-/** The history knows higher tokens than the store. It is only a warning if an unknown reset may explain that. */
+/**
+ * The history contains higher tokens than the store. This is only a warning if a reset of which the
+ * proxy has no record may explain that.
+ */
 export interface MarksLost extends Judged {
   readonly kind: 'marks_lost'
   readonly at: string
-  /** In at least this many scopes. */
+  /** At least this many scopes are affected. */
   readonly count: number
-  /** One of them, and the token that it had. */
+  /** One affected scope, and its token in the history. */
   readonly scope: string
   readonly token: string
 }
@@ -58,9 +65,9 @@ export interface MarksLost extends Judged {
 /** The floor of a prune has made writes stale, in scopes that still have no mark. */
 export interface BelowFloor extends Judged {
   readonly kind: 'below_floor'
-  /** In how many scopes. Each replica remembers 100. */
+  /** How many scopes are affected. Each replica remembers at most 100. */
   readonly count: number
-  /** These three are of the last such write. */
+  /** `scope`, `token` and `at` describe the last such write. */
   readonly scope: string
   readonly token: string
   readonly at: string
@@ -71,29 +78,35 @@ export interface LastingCondition extends Judged {
   readonly kind: 'condition'
   /** Absent for the responding replica. */
   readonly replica?: string | undefined
-  /** That of the log line. */
+  /** The `event` of the log line. */
   readonly event: string
   /** Tells apart the conditions of one event. Absent up to 0.4.0. */
   readonly code?: string | undefined
-  /** These three are for people, and their words may change. */
+  /** `summary`, `cause` and `remedy` are for people, and their wording may change. */
   readonly summary: string
   readonly cause: string
   readonly remedy: string
-  /** The command of the remedy, if the cause decides it. */
+  /** The remedy's command, if it depends on the cause. */
   readonly command?: string | undefined
   readonly since: string
 }
 
-/** The history or another replica cannot be read, so other findings may be missing. It is a warning until that has gone on. */
+/**
+ * The history or another replica cannot be read, so other findings may be missing. A failure that
+ * may end by itself is a warning at first.
+ */
 export interface SourceUnreadable extends Judged {
   readonly kind: 'history_unreadable' | 'replica_unreadable'
   readonly replica?: string | undefined
   readonly trouble: string
-  /** As in `store_failing`. Absent for a replica. */
+  /** As in `store_failing`. Absent in `replica_unreadable`. */
   readonly code?: TroubleCode | undefined
 }
 
-/** These replicas do not fence the same writes under the same scopes as the responding one. It is a warning during a rollout. */
+/**
+ * These replicas do not fence the same writes under the same scopes as the responding one. It is a
+ * warning during a rollout.
+ */
 export interface ModesDiffer extends Judged {
   readonly kind: 'modes_differ'
   readonly replicas: readonly string[]
@@ -108,21 +121,24 @@ interface Failed extends Judged {
   readonly until: string
   /** A result, a status or an error. */
   readonly reason: string
-  /** Present if all came to this other replica. */
+  /** Set if all these requests came to one replica other than the responding one. */
   readonly replica?: string | undefined
 }
 
-/** The recent writes do not mostly work. These fields are absent in `api_unreachable`, if the API has rejected all observed writes, and in 0.3.0. */
+/**
+ * Too many of the recent writes have not worked. The fields below are absent in `api_unreachable`,
+ * in the finding that the API has rejected all observed writes, and in 0.3.0.
+ */
 interface FailedWrites extends Failed {
-  /** `count` of so many recent writes have not worked. */
+  /** How many recent writes were judged. `count` of them have not worked. */
   readonly writes?: number | undefined
   /** Each is a result, a status of the API, `reset` or `timeout`. The most frequent comes first. */
   readonly reasons?: readonly { readonly reason: string; readonly count: number }[] | undefined
   /** There are several replicas, and all these writes came to the responding one. */
   readonly isLocal?: boolean | undefined
   /**
-   * Their route works, and only the writes under this declared name do not. Commands up to 0.4.0 ignore this field, so
-   * `route` and `routes` then say the same: `/** under the name backup`.
+   * Set if the route works, and only the writes under this declared name fail. Commands up to 0.4.0
+   * ignore this field, so `route` and `routes` then include the name: `/** under the name backup`.
    */
   readonly name?: string | undefined
 }
@@ -130,7 +146,7 @@ interface FailedWrites extends Failed {
 /** No connection to the API since its last response, or recent writes that mostly fail there. */
 export interface ApiFailing extends FailedWrites {
   readonly kind: 'api_unreachable' | 'writes_failing'
-  /** Those of the failed writes. */
+  /** The routes of the failed writes. */
   readonly routes: readonly string[]
 }
 
@@ -139,9 +155,9 @@ export interface WritesRefused extends FailedWrites {
   readonly kind: 'writes_refused'
   /** `none` stands for writes that have a token, but no route. */
   readonly route: string
-  /** The first few. */
+  /** The first few senders. */
   readonly senders: readonly string[]
-  /** The first few, told apart by `User-Agent`. Absent in 0.3.0. */
+  /** The first few senders, told apart by `User-Agent`. Absent in 0.3.0. */
   readonly writers?: readonly Writer[] | undefined
 }
 
@@ -151,7 +167,6 @@ export interface LeasesRefused extends Failed {
   readonly senders: readonly string[]
 }
 
-/** A write as an example. */
 export interface WriteExample {
   readonly method: string
   /** Without its query. */
@@ -166,28 +181,38 @@ export interface Writer {
   readonly userAgent?: string | undefined
 }
 
-/** Within 26 hours, a write has timed out on a route without `settle`, or has taken longer than newer owners wait. */
+/**
+ * Within 26 hours, a write has timed out on a route without `settle`, or has taken longer than
+ * newer owners wait.
+ */
 export interface TimeLimit extends Judged {
   readonly kind: 'response_timeout' | 'settle_too_short'
   readonly route: string
   readonly example: WriteExample
   readonly at: string
-  /** After a timeout, the API may have needed longer. */
+  /** How long the write took. After a timeout, the API may have worked on it for longer. */
   readonly durationMs: number
   /** The current value of the setting. */
   readonly limitMs: number
-  /** The route has no `settle`, so the limit is `responseTimeout`, or 5 seconds if that is longer. */
+  /**
+   * The route has no `settle`, so the limit is `responseTimeout`, or 5 seconds if that is longer.
+   */
   readonly isDefault?: boolean | undefined
 }
 
-/** Within 26 hours, a request was refused before it had a route, as invalid HTTP is in every mode. */
+/**
+ * Within 26 hours, a request was refused before it had a route. That happens to invalid HTTP, for
+ * example, even in observe mode.
+ */
 export interface InvalidRequests extends Judged {
   readonly kind: 'invalid_requests'
   /** All such requests since `since`, also those that are not listed. */
   readonly count: number
   readonly since: string
   readonly until: string
-  /** Those of the last 26 hours, as far as there was room. Those with a token come first. */
+  /**
+   * The requests of the last 26 hours that the records had room for. Those with a token come first.
+   */
   readonly requests: readonly {
     readonly reason: string
     /** Absent if it is not known. */
@@ -199,7 +224,10 @@ export interface InvalidRequests extends Judged {
   }[]
 }
 
-/** Within 26 hours, a route without `settle` got a response after which the API may still be working. */
+/**
+ * Within 26 hours, a route without `settle` got a response after which the API may still be
+ * working.
+ */
 export interface SettleNotConfigured extends Judged {
   readonly kind: 'settle_not_configured'
   readonly route: string
@@ -209,7 +237,10 @@ export interface SettleNotConfigured extends Judged {
 
 /** Writes that were refused, or would be, in the last 26 hours. */
 interface Listed extends Judged {
-  /** `observed`: forwarded, because nothing was enforced. `passed`: forwarded, because a setting asks for it. */
+  /**
+   * `observed`: forwarded, because nothing was enforced. `passed`: forwarded, because a setting
+   * asks for it.
+   */
   readonly handling: 'refused' | 'observed' | 'passed'
   readonly count: number
   readonly until: string
@@ -217,36 +248,45 @@ interface Listed extends Judged {
   /** The first few senders, told apart by `User-Agent`. Absent in 0.3.0. */
   readonly writers?: readonly Writer[] | undefined
   readonly example: WriteExample
-  /** Those among them whose names say that they read. */
+  /** The requests among these whose method or path suggests that they only read. */
   readonly reads?: readonly PossibleRead[] | undefined
 }
 
 export interface PossibleRead {
   readonly method: string
   readonly path: string
-  /** It belongs at the start of `routes`. */
+  /** A route that lets the request pass. It belongs at the start of `routes`. */
   readonly suggestion: Suggestion
 }
 
-/** Those of one route and one reason. The first two kinds were forwarded, and may have landed out of order. */
+/**
+ * The listed writes of one route and one reason. In `stale_forwarded` and `writes_overlapped`, the
+ * writes were forwarded, and may have been applied out of order.
+ */
 export interface Refusals extends Listed {
   readonly kind: 'stale_forwarded' | 'writes_overlapped' | 'refusals'
   readonly route: string
   readonly reason: string
-  /** Their methods that only read, such as PROPFIND. */
+  /** The methods of these requests that only read, such as PROPFIND. */
   readonly readingMethods: readonly string[]
-  /** Up to 20 observed ones whose method, path and `User-Agent` have not come since in a write that would pass. Absent if they were not observed, and in 0.3.0. */
+  /**
+   * Up to 20 observed writes that are not known to be corrected: no later write with the same
+   * method, path and `User-Agent` would have passed. Absent if the writes were not observed, if
+   * they were stale or overlapped, and in 0.3.0.
+   */
   readonly uncorrected?: readonly WriteExample[] | undefined
 }
 
-/** Those that match no route. */
+/** The listed writes that match no route. */
 export interface NoRoute extends Listed {
   readonly kind: 'no_route'
   /** With these routes at the end of `routes`, the writes are accepted. */
   readonly suggestions: readonly Suggestion[]
-  /** If the present scopes cannot cover the writes: a route to replace all that fence. */
+  /**
+   * Set if the present scopes cannot cover the writes: one route to replace all routes that fence.
+   */
   readonly replacement?: Suggestion | undefined
-  /** A route enforces, so new names of scopes would let old owners return. */
+  /** Whether any route enforces. Renaming scopes would then let former owners write again. */
   readonly isEnforcing?: boolean | undefined
   /** Some of the writes have come with a token. */
   readonly hasTokens?: boolean | undefined
@@ -256,17 +296,26 @@ export interface NoRoute extends Listed {
 }
 
 export interface Suggestion {
-  /** `narrow`: a scope for each id. `wide`: one scope. `declared`: the workers name the scopes. `pass`: for requests that only read. `optional`: for those that write if they have a token. */
+  /**
+   * - `narrow`: a scope for each id.
+   * - `wide`: one scope.
+   * - `declared`: the workers name the scopes.
+   * - `pass`: for requests that only read.
+   * - `optional`: for requests that write if they have a token.
+   */
   readonly kind: 'narrow' | 'wide' | 'declared' | 'pass' | 'optional'
   /** As YAML. */
   readonly route: string
-  /** As a value of `--scope`, if it has only a path. */
+  /** The route as a value of `--scope`, if the route consists only of a path. */
   readonly pattern?: string | undefined
   /** The scope of one of its writes. */
   readonly scope?: string | undefined
 }
 
-/** Scopes that need attention. `busy` has their details. A long wait is `scopes_stuck` only if it outlasts what the settings allow. */
+/**
+ * Scopes that need attention. `Overview.busy` contains their details. A long wait is `scopes_stuck`
+ * only if it outlasts what the settings allow.
+ */
 export interface ScopesAffected extends Judged {
   readonly kind:
     'scopes_stuck' | 'scopes_waiting' | 'mark_too_high' | 'locked_out' | 'no_response_yet'
@@ -275,7 +324,10 @@ export interface ScopesAffected extends Judged {
   readonly isCut: boolean
 }
 
-/** Two writes changed one URL under names that do not fence each other. It comes from a sample of the writes. */
+/**
+ * Two writes changed one URL under names that do not fence each other. The finding is based on a
+ * sample of the writes.
+ */
 export interface NamesConflict extends Judged {
   readonly kind: 'names_conflict'
   /** Without its query, which was the same in both writes. */
@@ -291,7 +343,10 @@ export interface NamedWrite {
   readonly at: string
 }
 
-/** Writes came with `X-Forwarded-For` or `Forwarded` from addresses that are not in `trustedProxies`. */
+/**
+ * Writes came with `X-Forwarded-For` or `Forwarded` from addresses that are not in
+ * `trustedProxies`.
+ */
 export interface UnlistedProxy extends Judged {
   readonly kind: 'unlisted_proxy'
   /** The first few. */
@@ -316,17 +371,23 @@ export interface NotEnforcing extends Judged {
   readonly observing: number
   /** The proxy was started with `--observe`. */
   readonly byFlag: boolean
-  /** The writes that were observed since that time, and how many of them enforcing would have refused. */
+  /** `writes` were observed since this time. Enforcing would have refused `wouldRefuse` of them. */
   readonly since: string
   readonly writes: number
   readonly wouldRefuse: number
-  /** The last of those. */
+  /** The time of the last write that enforcing would have refused. */
   readonly until?: string | undefined
-  /** The last write that enforcing may still refuse, and that was only counted. Absent after 26 hours. */
+  /**
+   * The time of the last write that enforcing may still refuse, and that the records counted but
+   * did not list. Absent after 26 hours.
+   */
   readonly unlistedUntil?: string | undefined
   /** Writes have succeeded since `until`, and enforcing would have passed them all. */
   readonly isPassing?: boolean | undefined
-  /** Present until a write that would have passed gets a status below 400: how many got another, and the lowest. */
+  /**
+   * Present until a write that would have passed gets a status below 400. `count` such writes got a
+   * higher status, and `status` is the lowest of those.
+   */
   readonly withoutSuccess?:
     { readonly count: number; readonly status?: number | undefined } | undefined
 }
@@ -341,16 +402,19 @@ export interface NothingFencedYet extends Judged {
 
 /** A declared name, and the writes that the fence has accepted under it, or would have. */
 export interface NameView {
-  /** Absent in the one item that counts the writes under all further names. */
+  /** Absent in the one item that counts the writes under all unlisted names. */
   readonly name?: string | undefined
   readonly writes: number
-  /** The last of them. */
+  /** The time of the last such write. */
   readonly until: string
 }
 
 /** A route, and the writes that all replicas have recorded for it. */
 export interface RouteView {
-  /** Its path. `none` stands for writes without a route, and `others` for removed routes and those beyond the limit of the records. */
+  /**
+   * The route's path. `none` stands for writes without a route. `others` stands for removed routes,
+   * and for routes that the records had no room for.
+   */
   readonly route: string
   readonly mode: 'enforce' | 'observe' | 'pass'
   /** The patterns of the scopes that workers may name. */
@@ -360,21 +424,24 @@ export interface RouteView {
   readonly fenced: number
   /** What the fence has decided, or would have. */
   readonly results: readonly { readonly result: string; readonly count: number }[]
-  /** The first write. */
+  /** The time of the first write. */
   readonly since?: string | undefined
   readonly lastSuccessAt?: string | undefined
   /** The last write that got a 5xx or no response. */
   readonly lastFailureAt?: string | undefined
   /** The last write that outlasted `responseTimeout`. Absent up to 0.5.0. */
   readonly lastTimeoutAt?: string | undefined
-  /** From its last byte to the end of the response. */
+  /** The slowest write, measured from its last byte to the end of the response. */
   readonly slowest?: { readonly durationMs: number; readonly example: WriteExample } | undefined
   readonly refusals: readonly RefusalView[]
 }
 
 /** Writes that were refused, or would be. */
 export interface RefusalView {
-  /** A result, `guarantee_check_failed` for a bug in the proxy, or `overlapped` for an observed write that was still open when a newer one began. */
+  /**
+   * A result, `guarantee_check_failed` for a bug in the proxy, or `overlapped` for an observed
+   * write that was still open when a newer one began.
+   */
   readonly reason: string
   readonly handling: 'refused' | 'observed' | 'passed'
   /** In `path`, ids are replaced with `{n}`, `{uuid}` or `{hex}`. */
@@ -382,9 +449,12 @@ export interface RefusalView {
   readonly path: string
   readonly sender: string
   readonly userAgent?: string | undefined
-  /** The name that they declared, if it is not allowed. */
+  /** The name that the writes declared, if it is not allowed. */
   readonly name?: string | undefined
-  /** There was no room to list these writes. The fields above describe only the last of them, and are empty if the writes are old, or the routes have changed. */
+  /**
+   * Whether the records had no room to list these writes. The fields above then describe only the
+   * last of them. Those fields are empty if the writes are old, or if the routes have changed.
+   */
   readonly isRest: boolean
   readonly count: number
   readonly since: string

@@ -1,6 +1,7 @@
 /**
- * The table of all kinds of findings. Each file in `topics/` has the rules of some kinds, and their words. The rules
- * run only in the proxy. The words also run in the commands and in browsers, and decide nothing. All are pure.
+ * The table of all kinds of findings. Each file in `topics/` contains the rules that produce some
+ * kinds, and the functions that describe them. The rules run only in the proxy. The descriptions
+ * also run in the commands and in browsers, and decide nothing. All are pure.
  */
 import type { Overview } from '../views.ts'
 import { readable } from '../words.ts'
@@ -17,9 +18,15 @@ import * as writes from './topics/writes.ts'
 import type { Described } from './wording.ts'
 
 export interface Kind<Of = Finding> {
-  /** A replica can judge it alone, for `fencing_findings`. `status` also asks the others, and reads the history. */
+  /**
+   * `replica`: one replica can judge this kind alone, so `fencing_findings` counts it. `status`:
+   * judging it needs queries, such as to the other replicas or the history.
+   */
   readonly judgedBy: 'replica' | 'status'
-  /** What `show` prints of it, if it concerns the scope. With `statement`, the scope's own advice replaces its remedy. */
+  /**
+   * How much of the finding `show` prints, if it concerns the scope. With `statement`, the scope's
+   * own advice, if any, replaces the finding's remedy.
+   */
   readonly inShow: 'nothing' | 'statement' | 'all'
   describe(finding: Of, overview: Overview, now: number): Described
   /** Whether another finding says the same already. */

@@ -1,4 +1,7 @@
-/** Merges the records of all replicas into the table of routes, and the count of lost work. Pure. */
+/**
+ * Merges the records of all replicas into the table of routes, and into the count of refused
+ * requests. Pure.
+ */
 import { groupBy, maxBy, sumBy, unique } from '../../base/lists.ts'
 import { LeasableScopes } from '../../core/routing/leasable.ts'
 import { MAX_REFUSED_NAMES, refusedOf } from '../records/refused.ts'
@@ -16,7 +19,7 @@ import type { RefusedRequests } from '../views.ts'
 import { isoTime, isRecent, routeRecords, showExample, type Recorded } from './evidence.ts'
 import type { RefusalView, RouteView } from './finding.ts'
 
-/** Routes without a write are listed only until the table has this many. */
+/** Routes without a write are added only until the table has this many rows. */
 export const MAX_IDLE_ROUTES = 20
 
 type Listed = Omit<RefusalGroup, 'route' | 'isPass' | 'placement'>
@@ -59,7 +62,10 @@ export function createRouteTable(evidence: Recorded): RouteView[] {
     }))
 }
 
-/** A name is left out once a route allows it. */
+/**
+ * Counts the requests refused in the last 26 hours, and lists the refused names that no route
+ * allows yet.
+ */
 export function countRefused({ reports, routes, now }: Recorded): RefusedRequests {
   const all = reports.map(({ records }) => refusedOf(records))
   const periods = all.flatMap((one) => one.periods).filter(({ until }) => isRecent(until, now))
@@ -82,7 +88,10 @@ export function countWrites({ results }: RouteRecord): number {
   return sumBy(Object.values(results), (count) => count)
 }
 
-/** A replica of 0.3.0 sends details that are older than `keepMs`. */
+/**
+ * Merges the records of one route. Drops details that are older than `keepMs`, because a replica of
+ * 0.3.0 still sends them.
+ */
 function mergeRoute(
   records: readonly [Current, ...Current[]],
   now: number,

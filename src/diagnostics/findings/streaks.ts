@@ -1,4 +1,4 @@
-/** When failures in a row are more than a restart or a retry explains. Pure. */
+/** Decides when failures in a row are more than a restart or a retry can explain. Pure. */
 import { maxBy, sumBy } from '../../base/lists.ts'
 import type { Streak } from '../records/types.ts'
 import { isoTime, latest, routeRecords, type Recorded } from './evidence.ts'
@@ -6,7 +6,10 @@ import { isoTime, latest, routeRecords, type Recorded } from './evidence.ts'
 /** Fewer refusals in a row may be one job's retries, or an operator's trial. */
 export const REFUSALS_IN_A_ROW = 10
 
-/** Fewer than for refusals, because a 5xx is seldom the fault of one client. One or two may be chance. */
+/**
+ * Lower than `REFUSALS_IN_A_ROW`, because a 5xx is seldom the fault of one client. One or two
+ * failures may be chance.
+ */
 export const FAILURES_IN_A_ROW = 3
 
 /** Clients that are told to try again do so within this time. */
@@ -15,7 +18,7 @@ const RETRY_WITHIN_MS = 5 * 60_000
 /** A shorter outage may be a restart of the API. */
 export const RESTART_MS = 30_000
 
-/** While many writes fail, an outage needs action after this time already. */
+/** If many writes fail, an outage needs action after this time instead of `RESTART_MS`. */
 const QUICK_RESTART_MS = 10_000
 
 type Period = Omit<Streak, 'reason'>
@@ -32,7 +35,10 @@ export function hasLasted({ count, since, until }: Period): boolean {
   return count >= FAILURES_IN_A_ROW && until - since >= RESTART_MS
 }
 
-/** Whether many writes are failing now, and not only because of a restart. An API that has never worked has had none. */
+/**
+ * Whether many writes are failing now, and a restart of the API cannot explain that. An API that
+ * has never worked is not assumed to be restarting.
+ */
 export function isFailingNow({ count, since, until }: Period, evidence: Recorded): boolean {
   const hasEverWorked = routeRecords(evidence).some(({ lastSuccessAt }) => lastSuccessAt > 0)
   const mayBeRestart = hasEverWorked && until - since < QUICK_RESTART_MS

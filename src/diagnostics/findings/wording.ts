@@ -1,4 +1,7 @@
-/** Names the requests, senders, routes and reasons of findings. Paths and senders are untrusted client input. */
+/**
+ * Formats the requests, senders, routes and reasons of findings. Paths and senders are untrusted
+ * client input.
+ */
 import { senderOf } from '../diagnosis/owners.ts'
 import type { Advice } from '../remedies/advice.ts'
 import { listNames, readable } from '../words.ts'

@@ -1,6 +1,7 @@
 /**
- * Under a mark that is too high, every write of the real owners looks stale. An observed route forwards them, and they
- * must not be reported as late, neither before the reset nor after it. Pure.
+ * Tells late writes from those that only looked stale because the mark was too high. Under such a
+ * mark, every write of the real owners looks stale, and an observed route forwards it. These writes
+ * must not be reported as late, either before or after the mark is reset. Pure.
  */
 import { groupBy, sumBy } from '../../base/lists.ts'
 import { parseToken } from '../../base/token.ts'
@@ -10,9 +11,12 @@ import { OBSERVED } from '../diagnosis/entries.ts'
 import { highMarkOf, isOutlier } from '../diagnosis/high-mark.ts'
 import type { ScopeView } from '../views.ts'
 
-/** The history's entries of stale writes that were forwarded. The records do not know their scopes. */
+/**
+ * The history entries of stale writes that were forwarded. The records cannot supply these, because
+ * their groups of refusals contain no scopes.
+ */
 export interface ForwardedStale {
-  /** They were stale only because of a wrong mark. */
+  /** The writes that were stale only because of a wrong mark. */
   readonly misjudged: ReadonlySet<HistoryEntry>
   readonly late: readonly HistoryEntry[]
 }
@@ -50,7 +54,10 @@ export function isUndoneBy({ scope, at, mark }: HistoryEntry, reset: HistoryEntr
   return scope === reset.scope && at <= reset.at && tokenOf(mark) > tokenOf(reset.token)
 }
 
-/** A write that follows one with a higher token is late under any mark. */
+/**
+ * Returns the entries that no write with a higher token has preceded. The others are late under any
+ * mark.
+ */
 function keepInOrder(entries: readonly HistoryEntry[]): HistoryEntry[] {
   const highestFirst = entries.toSorted((a, b) => Number(tokenOf(b.token) - tokenOf(a.token)))
   const inOrder: HistoryEntry[] = []
@@ -62,7 +69,10 @@ function keepInOrder(entries: readonly HistoryEntry[]): HistoryEntry[] {
   return inOrder
 }
 
-/** If a wrong mark explains stale writes of a sender, only those of its writes count that the history shows as late. */
+/**
+ * Removes the writes that were stale only because of a wrong mark. For each route and sender with
+ * such writes, only as many stale writes remain as the history shows to be late.
+ */
 export function withoutMisjudged<T extends RefusalGroup>(
   groups: readonly T[],
   stale: ForwardedStale | undefined,

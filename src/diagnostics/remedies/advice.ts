@@ -1,14 +1,17 @@
 /** One step that an operator can take. */
 export interface Advice {
-  /** The whole step, with its placeholders and its risk: the short form of `status` prints only this and `command`. */
+  /**
+   * The whole step, including its placeholders and its risk. The short form of `status` prints only
+   * this and `command`.
+   */
   readonly what: string
   /** Background, and other choices. */
   readonly why?: string | undefined
   /** What to type in a terminal, or to put into a file. */
   readonly command?: string | undefined
-  /** It completes the advice before it. */
+  /** Set if this step continues the remedy of the step before it. */
   readonly isNextStep?: true
-  /** It says that nothing needs to be done. Leave it out next to other advice that needs action. */
+  /** Set if the advice is to do nothing. Leave it out next to other advice that needs action. */
   readonly isNothing?: true
 }
 

@@ -1,4 +1,7 @@
-/** Complete commands and settings, for a proxy that was started as `Launch` says. */
+/**
+ * Builds the commands and settings that remedies print. They fit the way in which the proxy was
+ * started (`Launch`).
+ */
 import type { Suggestion } from '../findings/finding.ts'
 import type { Launch, RoutesGiven } from '../views.ts'
 import { quoted } from '../../base/shell.ts'
@@ -7,25 +10,32 @@ import type { Advice } from './advice.ts'
 
 type Patterns = Pick<RoutesGiven, 'flag' | 'patterns'>
 
-/** Starts the proxy as before, but with these patterns. Without them, the routes come from the file. */
+/**
+ * The command that starts the proxy as before, but with the patterns in `routes`. Without `routes`,
+ * the proxy takes its routes from the file.
+ */
 export function serveCommand(launch: Launch, routes: Patterns | undefined): string {
   const { serve, given } = launch
   const line = (flags: readonly string[]) =>
     shellWords([...serve, ...flags, ...(launch.observe ? ['--observe'] : [])])
   const flags = routes?.patterns.flatMap((pattern) => [routes.flag, pattern]) ?? []
   if (given?.variable === undefined) return line(flags)
-  // The variable would override the file, and is an error beside the other flag.
+  // Unset the variable, because it would override the file, and cannot be combined with the other
+  // flag.
   if (routes?.flag !== given.flag) return `unset ${given.variable}; ${line(flags)}`
   return `${given.variable}=${quoted(routes.patterns.join(','))} ${line([])}`
 }
 
-/** Starts a job that holds `scope`, with a lease or with a token of its own. */
+/** The `run` command for a job that holds `scope`, with a lease or with a token of its own. */
 export function runCommand({ run }: Launch, scope: string, hasLeases: boolean): string {
   const token = hasLeases ? '' : ' --token TOKEN'
   return `${shellWords([...run, '--scope', scope])}${token} -- COMMAND {url}`
 }
 
-/** The words of a command that opens the store itself, after `fencing-proxy`. The flags of the store follow its name. */
+/**
+ * The words after `fencing-proxy` in a command that opens the store itself. Inserts the store's
+ * flags after `name`.
+ */
 export function storeCommand(
   launch: Launch | undefined,
   name: string,
@@ -58,7 +68,10 @@ export interface RouteChange {
 
 const NEW_FILE = 'fencing-routes.yaml'
 
-/** The steps that give the proxy other routes. An older release does not say how it was started. */
+/**
+ * The steps that change the proxy's routes. `launch` is undefined for an older release, which does
+ * not report how it was started.
+ */
 export function adviseChange(change: RouteChange, launch: Launch | undefined): Advice[] {
   const { lead, caution = '', why, place, routes } = change
   const added = routes.map(({ route }) => route)
@@ -90,7 +103,10 @@ export function adviseChange(change: RouteChange, launch: Launch | undefined): A
   ]
 }
 
-/** If a flag or a variable replaces the routes of the file: the steps that make both apply. */
+/**
+ * If a flag or a variable replaces the file's routes, returns the steps that move its routes into
+ * the file, so that both sets apply.
+ */
 export function moveIntoFile(launch: Launch | undefined): Advice[] {
   if (launch?.file === undefined || !launch.given?.replacesFile) return []
   const { flag, variable = flag, routes } = launch.given
@@ -108,7 +124,7 @@ function restartWithFile(launch: Launch): Advice {
   return { what: `With that file, ${RESTART}.`, command, isNextStep: true }
 }
 
-/** The file, if the routes come from it. */
+/** The name of the configuration file, if the routes come from it. */
 export function fileWithRoutes(launch: Launch | undefined): string | undefined {
   if (launch?.file === undefined || launch.given !== undefined || !launch.hasRoutes)
     return undefined

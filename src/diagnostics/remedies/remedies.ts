@@ -1,6 +1,7 @@
 /**
- * The remedy for each cause, for `status`, `show` and the page. The first remedy of a cause is the usual one. A printed
- * command works as printed, and none lets a stale token pass without saying so. Pure.
+ * The remedy for each cause, for `status`, `show` and the page. The first remedy of a cause is the
+ * usual one. A printed command works as printed, and none lets a stale token pass without saying
+ * so. Pure.
  */
 import { mayRejectHost } from '../../http/headers.ts'
 import type { Overview } from '../views.ts'
@@ -8,16 +9,19 @@ import { command, listFirst, readable } from '../words.ts'
 import { inSequence, type Advice } from './advice.ts'
 import { fileWithRoutes, moveIntoFile, nameHeaders, runCommand, storeCommand } from './commands.ts'
 
-/** What is known about the writes. Names are ready for display, but `route` and `scope` are exact. */
+/**
+ * What is known about the affected writes. `route` and `scope` are exact. The other strings are
+ * already formatted for display.
+ */
 export interface Context {
-  /** Their senders. */
+  /** The senders of the writes. */
   readonly who?: string | undefined
-  /** One of them, such as `PUT /jobs/17`. */
+  /** One of the writes, such as `PUT /jobs/17`. */
   readonly request?: string | undefined
   readonly route?: string | undefined
   readonly scope?: string | undefined
   readonly mark?: string | undefined
-  /** That of an older release lacks some fields. */
+  /** The overview of an older release lacks some fields. */
   readonly overview?: Partial<Overview> | undefined
 }
 
@@ -34,7 +38,7 @@ interface Facts extends Pick<Overview, 'launch' | 'leases' | 'upstream'> {
 
 type Remedy = (facts: Facts) => Advice[]
 
-/** `cause` is a key of the table, or a status of the API. */
+/** `cause` is a key of `REMEDIES`, or an HTTP status from the API. */
 export function remedyFor(cause: string, context: Context = {}): Advice[] {
   const { who = 'the client', request = 'such a request', scope = '', route, overview } = context
   const { mark = 'the mark' } = context
@@ -71,7 +75,7 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
         why: 'With a lock, it would have to wait while a job runs. If it cannot reach the API, see "Writers that need no fence" in the manual.',
       },
     ]),
-    // The routes of the file may be meant for these requests.
+    // The file's routes may be meant for these requests, but a flag may be replacing them.
     ...moveIntoFile(facts.launch),
   ],
   malformed: ({ who }) => [
@@ -157,7 +161,7 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
 }
 
 const OF_API: Readonly<Record<string, Remedy>> = {
-  // The connection's error has the remedy for its code.
+  // The finding quotes the connection error, which includes the remedy for its error code.
   no_connection: () => [
     {
       what: 'Make the API reachable, and then send a request through the proxy.',
@@ -294,12 +298,15 @@ export function hasRemedy(cause: string): boolean {
   return REMEDIES.has(cause)
 }
 
-/** A relative path or a variable may name the store. */
+/** The place matters, because a relative path or an environment variable may specify the store. */
 const IN_PLACE = "in the proxy's directory and environment"
 
 const RESCUED = 'rescued-marks.db'
 
-/** `If 10.0.0.1 still sends`. A refusal is listed for 26 hours, so its sender may have been corrected since. */
+/**
+ * `If 10.0.0.1 still sends`. A refusal is listed for 26 hours, so its sender may have been
+ * corrected since.
+ */
 function ifStill(who: string, verb: string): string {
   const isList = who.includes(' and ')
   return `If ${who} still ${verb}${isList ? '' : 's'}`
@@ -357,7 +364,10 @@ function readApiLog(): Advice[] {
   return [{ what: 'Check the log of the API.' }]
 }
 
-/** The recovery from lost marks, for every store. Only the operator can know the generation. */
+/**
+ * The steps that recover from lost marks, with any store. Only the operator can know which
+ * generation is high enough.
+ */
 function resume(unlessHarmless: string, { launch, leases }: Facts): Advice[] {
   const workers = leases
     ? ''

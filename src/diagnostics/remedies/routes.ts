@@ -1,4 +1,7 @@
-/** What to do about writes that need another route. Only the user knows which writes belong together, so this offers choices. */
+/**
+ * What to do about writes that need another route. Only the user knows which writes belong
+ * together, so this offers choices.
+ */
 import { unique } from '../../base/lists.ts'
 import type { NoRoute, Refusals, Suggestion } from '../findings/finding.ts'
 import { nameRequest } from '../findings/wording.ts'
@@ -15,7 +18,7 @@ import {
 } from './commands.ts'
 import { KEEP_SCOPES, KEEP_URL, remedyFor } from './remedies.ts'
 
-/** It stands for the name of the user's lock, and also works as it is. */
+/** The placeholder for the name of the user's lock. It is also a valid name. */
 const LOCK = 'my-lock'
 
 /** Follows advice that replaces all routes. */
@@ -30,7 +33,10 @@ export function remedyNoRoute(finding: NoRoute, overview: Overview): Advice[] {
   return [...advice, { what, why: readable(unroutable.detail, 400) }]
 }
 
-/** For writes that have a token, but no route. The steps for a rename are left to `no_route`. */
+/**
+ * The remedy for writes that have a token, but no route. If it would rename scopes, the finding
+ * `no_route` gives the steps instead.
+ */
 export function remedyUnrouted(who: string, overview: Overview): Advice[] {
   const finding = overview.findings
     .filter((one) => one.kind === 'no_route')
@@ -54,7 +60,10 @@ export function remedyUnrouted(who: string, overview: Overview): Advice[] {
   ])
 }
 
-/** Only the user knows whether a request reads. */
+/**
+ * Asks whether these requests only read, which only the user knows, and offers routes that let them
+ * pass.
+ */
 export function askIfReads({ reads = [] }: Refusals | NoRoute, { launch }: Overview): Advice[] {
   if (reads.length === 0) return []
   const requests = listNames(reads.map(nameRequest))
@@ -143,7 +152,9 @@ function offerDeclare(
   ]
 }
 
-/** The manual has these steps under "Changing scope names". */
+/**
+ * The steps to take before scopes are renamed. The manual lists them under "Changing scope names".
+ */
 function prepareRenaming(lead: string, { leases }: Overview): Advice[] {
   const lockOut = leases
     ? 'If a new name has ever been leased, lease it once there, with fencing-proxy run.'
@@ -159,7 +170,10 @@ function prepareRenaming(lead: string, { leases }: Overview): Advice[] {
   ]
 }
 
-/** The condition precedes the step, because a reader may act before the end of the text. */
+/**
+ * Appends to `lead` the condition under which a scope for each id is safe. The condition precedes
+ * the step, because a reader may act before reading to the end.
+ */
 function withCondition(lead: string, [first]: readonly Suggestion[]): string {
   if (first?.kind !== 'narrow') return lead
   return `${lead} provided that each id has its own lock and no other path changes its data,`

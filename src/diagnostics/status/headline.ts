@@ -24,7 +24,10 @@ import {
 } from '../words.ts'
 
 export interface Headline extends Described {
-  /** `neutral`: all findings are notes, but requests were refused, have timed out or have failed at the API. */
+  /**
+   * `neutral`: all findings are notes, but requests were refused, have timed out or have failed at
+   * the API.
+   */
   readonly severity: Severity | 'neutral'
 }
 
@@ -58,10 +61,14 @@ export function describeHealth(overview: Overview): Headline {
   }
 }
 
-/** What the findings rest on, and what they do not cover. A proxy knows only the replicas that share its store. */
+/**
+ * Says what the findings are based on, and what they do not cover. A proxy knows only the replicas
+ * that share its store.
+ */
 export function describeBasis(overview: Overview): string {
   const { replicas, findings, storeCreatedAt, fencesGet, now } = overview
-  // These come from separate queries, and a replica may have answered only one.
+  // `replicas` and `findings` come from separate queries, and a replica may have answered only one
+  // of them.
   const silent = Math.max(
     replicas.filter(({ trouble }) => trouble !== undefined).length,
     findings.filter(({ kind }) => kind === 'replica_unreadable').length,
@@ -78,7 +85,10 @@ export function describeBasis(overview: Overview): string {
   return sentences.join(' ')
 }
 
-/** Counts the refusals, unless the finding in the headline does. */
+/**
+ * States how many requests were refused, unless the finding in the headline already does, and which
+ * names are not allowed.
+ */
 export function describeLostWork(headline: Finding | undefined, overview: Overview): string[] {
   const { writes = 0, leases = 0 } = overview.refused ?? {}
   const isAboutThem =
@@ -163,10 +173,13 @@ function describeTimeout({ routes, now }: Overview): string | undefined {
   return `A write to ${nameRoute(last.route)} timed out ${ago(last.at, Date.parse(now))}.`
 }
 
-/** For so long, a failure is stated even if later writes have worked: they may be those of other workers. */
+/**
+ * A failure this recent is stated even if later writes have worked, because those may come from
+ * other workers.
+ */
 const JUST_FAILED_MS = 5 * MINUTE
 
-/** `describeTimeout` has the failures that were timeouts. */
+/** Describes the last failure at the API. Leaves timeouts to `describeTimeout`. */
 function describeFailure(overview: Overview): string | undefined {
   const now = Date.parse(overview.now)
   const failures = overview.routes
@@ -182,7 +195,10 @@ function describeFailure(overview: Overview): string | undefined {
   return `A write to ${nameRoute(last.route)} got a 5xx or no response ${ago(last.at, now)}${since}.`
 }
 
-/** What only a worker sends comes first, and what any scanner sends comes last. */
+/**
+ * Chooses the remedy for the refusals. Prefers refusals that only a worker can cause over those
+ * that any scanner can cause.
+ */
 function remedyRefusals(overview: Overview): readonly Advice[] {
   const { findings, refused, now } = overview
   const hasNames = refused !== undefined && refused.names.length > 0
@@ -190,7 +206,7 @@ function remedyRefusals(overview: Overview): readonly Advice[] {
   const listed = findings
     .filter((one) => 'handling' in one)
     .filter(({ handling }) => handling === 'refused')
-  // The remedy for names covers the writes that were refused for theirs.
+  // Skip the writes that were refused for their name, because `forNames` covers them.
   const routed = listed.filter(
     (one) => one.kind === 'refusals' && !(hasNames && one.reason === 'unscoped'),
   )

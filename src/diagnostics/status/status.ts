@@ -1,6 +1,6 @@
 /**
- * Puts the findings and the table of routes into words, for the page, `status` and `show`. This directory is pure, runs
- * in browsers too, and decides nothing.
+ * Puts the findings and the table of routes into words, for the page, `status` and `show`. This
+ * directory is pure, runs in browsers too, and decides nothing.
  */
 import { groupBy } from '../../base/lists.ts'
 import type { Finding, Severity } from '../findings/finding.ts'
@@ -17,27 +17,33 @@ export interface Statement extends Described {
 }
 
 export interface Status {
-  /** The most urgent finding, or else that writes pass. */
+  /** The most urgent finding, or else the statement that writes pass. */
   readonly headline: Headline
-  /** The other findings that are no notes. */
+  /** The other findings that are not notes. */
   readonly problems: readonly Statement[]
-  /** What the headline and the problems rest on, and what they do not cover. */
+  /** What the headline and the problems are based on, and what they do not cover. */
   readonly basis: string
   readonly routes: readonly RouteLines[]
-  /** In `NAME_COLUMNS`. */
+  /** The rows of the table of names, with the cells of `NAME_COLUMNS`. */
   readonly names: readonly RichText[]
   readonly notes: readonly Statement[]
-  /** For the headline and the problems. */
+  /** The remedies for the headline and the problems. */
   readonly advice: readonly Advice[]
 }
 
-/** Further findings of one kind are only counted. */
+/** How many findings of one kind are described. Further ones are only counted. */
 const MAX_OF_KIND = { full: 6, short: 3 }
 
-/** The short form has the next step for so many problems, and the step towards enforcing. */
+/**
+ * The short form gives the first remedy of this many problems, and also the steps towards
+ * enforcing.
+ */
 const ADVISED = 2
 
-/** Everything. `linksScopes`: the reader has links to the scopes, and so needs no advice to look at one. */
+/**
+ * The full status. Set `linksScopes` if the reader gets links to the scopes, and so needs no advice
+ * to look at one.
+ */
 export function describeStatus(overview: Overview, linksScopes = false): Status {
   const now = Date.parse(overview.now)
   const findings = withoutRepetitions(overview)
@@ -54,7 +60,10 @@ export function describeStatus(overview: Overview, linksScopes = false): Status 
   }
 }
 
-/** The verdict, each finding once, the table and the next step. That normally fits 24 lines. */
+/**
+ * The short status: the headline, each finding once, the tables and the next steps. It normally
+ * fits in 24 lines.
+ */
 export function summarizeStatus(overview: Overview): Status {
   const now = Date.parse(overview.now)
   const findings = withoutRepetitions(overview)
@@ -89,7 +98,7 @@ export function describeAll(
   return groupBy(findings, ({ kind, severity }) => `${kind} ${severity}`).flatMap((ofKind) => {
     const [{ severity }] = ofKind
     const described = ofKind.map((finding) => ({ severity, ...describe(finding, overview) }))
-    // Replicas may all report the same.
+    // Several replicas may report the same finding.
     const statements = groupBy(described, ({ title, text }) => title + text).map(([first]) => first)
     if (statements.length <= limit) return statements
     const title = `And ${counted(statements.length - limit, 'more finding')} of this kind.`
@@ -98,14 +107,20 @@ export function describeAll(
   })
 }
 
-/** Enforcing comes last, because everything else prepares it. */
+/**
+ * Collects the remedies of the findings. The advice to enforce comes last, because all other steps
+ * prepare for it.
+ */
 export function adviceOn(findings: readonly Finding[], overview: Overview): Advice[] {
   const placeOf = (finding: Finding) => Number(isAboutEnforcing(finding))
   const ordered = findings.toSorted((a, b) => placeOf(a) - placeOf(b))
   return distinct(describeAll(ordered, overview).flatMap((statement) => statement.advice))
 }
 
-/** A step that applies a change is repeated after each change. */
+/**
+ * Removes duplicate steps. A command that applies a change, such as a restart, is kept after each
+ * different change.
+ */
 function distinct(advice: readonly Advice[]): Advice[] {
   const keyOf = ([i, { what, command, isNextStep }]: [number, Advice]) =>
     [what, command, isNextStep && command && advice[i - 1]?.command].join(' ').trim()

@@ -1,4 +1,4 @@
-/** The tables of routes and of names in words. They stay short, whatever clients have sent. */
+/** Formats the tables of routes and of names. The tables stay short, whatever clients have sent. */
 import { groupBy, maxBy, roundRobin, sumBy } from '../../base/lists.ts'
 import type { NameView, RefusalView, RouteView } from '../findings/finding.ts'
 import { nameReason, nameRequest, nameSender, nameUserAgent } from '../findings/wording.ts'
@@ -15,9 +15,9 @@ import {
 export interface RouteLines {
   readonly name: string
   readonly mode: string
-  /** Its writes, in a few words. */
+  /** A summary of the route's writes. */
   readonly text: string
-  /** In `REFUSAL_COLUMNS`. */
+  /** The route's refusals, with the cells of `REFUSAL_COLUMNS`. */
   readonly rows: readonly RichText[]
 }
 
@@ -37,7 +37,10 @@ export const NAME_COLUMNS: readonly Column[] = [
   { title: 'LAST' },
 ]
 
-/** How much a table lists. Each reason of a route gets an equal share of the rows, from `least` to `most`. */
+/**
+ * How much a table lists. Each reason of a route gets an equal share of the rows, from `least` to
+ * `most`.
+ */
 interface Size {
   readonly routes: number
   readonly names: number
@@ -101,8 +104,9 @@ function describeWrites(route: RouteView, now: number): string {
 }
 
 /**
- * Selects `limit` rows of one reason, and one for all others. Senders take turns, and the earliest and the latest come
- * first. So a rare writer is shown, whether it came before a flood or after it.
+ * Selects up to `limit` rows of one reason, and adds one row that sums up the rest. Takes rows from
+ * each sender in turn, beginning with the earliest and the latest sender. So a rare writer is
+ * shown, whether it came before a flood or after it.
  */
 function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] {
   const listed = rows
@@ -123,7 +127,7 @@ function selectRows(rows: readonly RefusalView[], limit: number): RefusalView[] 
   return [...shown, { ...last, count, isRest: count > 1 && (last.isRest || others.length > 1) }]
 }
 
-/** The programs of one sender take turns, too. */
+/** Orders one sender's rows so that its programs (`User-Agent`) alternate. */
 function byProgram(rows: readonly RefusalView[]): RefusalView[] {
   const programOf = ({ userAgent = '' }: RefusalView) => userAgent
   return roundRobin(groupBy(rows, programOf).flat(), programOf)
@@ -157,7 +161,7 @@ export function describeNames(names: readonly NameView[], size: Size, now: numbe
   const listed = names.filter(({ name }) => name !== undefined)
   const hidden = listed.slice(size.names)
   const others = names.filter(({ name }) => name === undefined)
-  // The first of several uses is the latest.
+  // `names` is sorted by last use, so the first of `uses` is the latest.
   const describe = (name: string, uses: readonly NameView[]) => {
     const writes = thousands(sumBy(uses, (use) => use.writes))
     return uses.slice(0, 1).map(({ until }) => [writes, name, ago(until, now)])

@@ -1,4 +1,7 @@
-/** The API: whether the proxy reaches it, and whether `responseTimeout` and `settle` cover its work. */
+/**
+ * Findings about the API: whether the proxy reaches it, and whether `responseTimeout` and `settle`
+ * are long enough for its writes.
+ */
 import { formatDuration } from '../../../base/duration.ts'
 import { groupBy, maxBy } from '../../../base/lists.ts'
 import {
@@ -39,9 +42,10 @@ export function* judgeUnreachable(evidence: Recorded): Iterable<Finding> {
       .map((other) => other.records)
       .filter(({ upstream }) => upstream === records.upstream)
     const lastResponseAt = latest(alike.map(respondedAt))
-    // A response at any replica has ended the failures of earlier days.
+    // If any replica has had a response since the outage began, drop the failures of earlier days.
     const streak = lastResponseAt > outage.since ? (outage.afterGap ?? outage) : outage
-    // The same address may lead to another API at each replica, so a response there does not end a current outage.
+    // The same address may lead to another API at each replica, so a response there does not end a
+    // current outage.
     const isCurrent = hasLasted(streak) && now - streak.until < RESTART_MS
     if (!isCurrent && lastResponseAt > streak.until) continue
     const writes = alike
@@ -81,8 +85,8 @@ interface Limits {
 }
 
 /**
- * Each recorded write is judged by the route that it would have now. So evidence stays when a route is added, renamed
- * or enforced, and ends when the limit is raised above it.
+ * Judges each recorded write by the route that it would match now. So a finding stays when a route
+ * is added, renamed or enforced, and ends when the limit is raised above the write's duration.
  */
 export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
   const { responseTimeoutMs } = evidence.config.upstream
@@ -97,7 +101,8 @@ export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
       responseTimeoutMs,
     )
 
-  // A write that has timed out has often taken a little longer than its limit, too.
+  // A write that has timed out has often outlasted the default settle time too. Do not report it
+  // twice.
   const timedOut = new Set(timeouts.map(({ route }) => route))
   const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue])
     .filter(({ settle, durationMs }) => outlastsSettle(durationMs, settle))
@@ -130,7 +135,10 @@ function timeLimit(kind: TimeLimit['kind'], write: SlowWrite & Limits, limitMs: 
   }
 }
 
-/** The writes of the last 26 hours that are fenced, or will be once the proxy enforces. */
+/**
+ * Adds the current route and its settle rule to each write of the last 26 hours. Keeps only the
+ * writes that are fenced, or will be once the proxy enforces.
+ */
 function withLimits<T extends { readonly example: Example; readonly at: number }>(
   evidence: Recorded,
   writesOf: (record: RouteRecord) => readonly T[],
@@ -167,7 +175,10 @@ function routeOf(resolution: Resolution): Route | undefined {
     : resolution.route?.config
 }
 
-/** An example may have no route only because its path was cut, or its method was overridden. */
+/**
+ * The route under which a write was recorded. Its example may fail to match a route merely because
+ * the path was truncated, or the method was overridden.
+ */
 function recordedRoute({ routes }: Config, { route, isPass }: RouteRecord): Route | undefined {
   return isPass ? undefined : routes.find(({ path, mode }) => path === route && mode !== 'pass')
 }

@@ -1,4 +1,7 @@
-/** Requests that never get a route, requests for leases, and proxies in front that hide the senders. */
+/**
+ * Findings about invalid requests, refused lease requests, and proxies in front that hide the
+ * senders.
+ */
 import { groupBy, maxBy, sumBy, unique } from '../../../base/lists.ts'
 import { Clients } from '../../../http/client.ts'
 import type { InvalidGroup } from '../../records/types.ts'
@@ -17,7 +20,7 @@ import type { Finding, InvalidRequests, LeasesRefused, UnlistedProxy } from '../
 import { factsOf, REFUSALS_IN_A_ROW, streakOf } from '../streaks.ts'
 import { atReplica, nameSender, nameWriters, type Described } from '../wording.ts'
 
-/** Fewer refusals do not count against later successes. */
+/** This many invalid requests with a token cause a warning even if later writes have succeeded. */
 const MANY = 10
 
 export function* judgeInvalid(evidence: Recorded): Iterable<Finding> {
@@ -81,7 +84,10 @@ export function repeatsLeases({ count }: InvalidRequests, other: Finding): boole
   return other.kind === 'leases_refused' && other.count === count
 }
 
-/** The streaks of the replicas add up, and a valid request at any of them ends all. */
+/**
+ * Adds up the refused lease requests of all replicas. A valid request at any replica ends the
+ * finding.
+ */
 export function* judgeLeaseRefusals({ reports, now }: Recorded): Iterable<Finding> {
   const lastValidAt = latest(reports.map(({ records }) => records.leases.lastValidAt))
   const streaks = reports
@@ -118,7 +124,10 @@ export function describeLeaseRefusals(
   }
 }
 
-/** Only the writes whose sender was recorded are known: those in the groups, and the slowest of each hour. */
+/**
+ * Finds proxies in front that are not in `trustedProxies`. Sees only the writes whose sender was
+ * recorded: those in the groups of refusals, and the slowest of each hour.
+ */
 export function* judgeProxies(evidence: Recorded): Iterable<Finding> {
   const clients = new Clients(() => evidence.config.trustedProxies)
   const seen = routeRecords(evidence)

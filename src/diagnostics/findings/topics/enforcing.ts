@@ -36,7 +36,8 @@ export function* judgeEnforcement(evidence: Recorded): Iterable<Finding> {
     const facts = { enforcing, observing, byFlag, ...factsOfObserved(evidence, since) }
     yield { kind: 'not_enforcing', severity: 'warning', ...facts }
   }
-  // 0.3.0 has no digest. It also takes a 401 for a success.
+  // Ignore replicas of 0.3.0. They record no digest of their settings, and count a 401 as a
+  // success.
   const hasWorked = reports.some(
     ({ records }) =>
       records.digest !== undefined && records.routes.some(({ lastFencedAt }) => lastFencedAt > 0),
@@ -48,14 +49,14 @@ export function* judgeEnforcement(evidence: Recorded): Iterable<Finding> {
 
 function factsOfObserved(evidence: Recorded, recordingSince: number) {
   const { now } = evidence
-  // Only a route that now enforces takes its observed writes out of the totals.
+  // Observed writes stay in the totals unless their route now enforces.
   const observed = routeRecords(evidence).filter(
     ({ route, mode, observed }) => observed > 0 && (mode !== 'enforce' || route === NO_ROUTE),
   )
   const listed = observed.flatMap(({ rows }) => rows).filter(wouldBeRefused)
   const dropped = observed.flatMap((record) => record.dropped ?? []).filter(wouldBeRefused)
   const last = maxBy([...listed, ...dropped], ({ until }) => until)
-  // No later write corrects one that still has no route.
+  // A later success does not correct a write that still has no route.
   const lacksRoute = listed.some(({ route, until }) => route === NO_ROUTE && isRecent(until, now))
   const unlistedUntil = latest([
     ...listed
@@ -156,7 +157,7 @@ export function describeNotEnforcing(
   }
 }
 
-/** The steps that must come before the advice to enforce. */
+/** The steps to advise instead of enforcing. Undefined if nothing speaks against enforcing. */
 function findObstacle(
   finding: NotEnforcing,
   overview: Overview,
@@ -186,7 +187,10 @@ function findObstacle(
   return withoutSuccess && [{ what: 'Run a job with a token, and look here again.' }]
 }
 
-/** One token far below its mark is too little for `mark_too_high`. */
+/**
+ * Advises checking a mark if the token of a forwarded write was far below it. One such token is too
+ * little evidence for `mark_too_high`.
+ */
 function checkMark({ findings, recent, leases }: Overview): Advice[] {
   const isKnown = findings.some(({ kind }) => kind === 'mark_too_high' || kind === 'locked_out')
   const doubtful = leases || isKnown ? undefined : recent.find(isFarBelowMark)

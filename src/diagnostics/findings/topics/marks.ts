@@ -1,4 +1,4 @@
-/** Marks that are gone: lost by the store, or replaced by the floor of a prune. */
+/** Findings about marks that the store has lost, or that the floor of a prune has replaced. */
 import { NIGHTLY_MS } from '../../../base/duration.ts'
 import { unique } from '../../../base/lists.ts'
 import { MAX_FLOOR_REFUSALS } from '../../records/below-floor.ts'
@@ -10,7 +10,10 @@ import type { BelowFloor, Finding, MarksLost } from '../finding.ts'
 import type { Described } from '../wording.ts'
 import { codeOf } from './sources.ts'
 
-/** Each replica checks its scopes live. */
+/**
+ * Reports the losses that the replicas have found. Each replica rechecks the affected scopes
+ * itself.
+ */
 export function* judgeLostMarks({ reports, resets = [] }: Evidence): Iterable<Finding> {
   const losses = reports.flatMap(({ records }) => records.lostMarks ?? [])
   for (const { at, scopes, scope, token } of losses)
@@ -22,7 +25,7 @@ export function* judgeLostMarks({ reports, resets = [] }: Evidence): Iterable<Fi
     .flatMap(({ possibleLosses = [] }) => possibleLosses)
     .filter((loss) => !isExplained(loss))
   const [first] = possible
-  // A certain loss has the same remedy.
+  // A confirmed loss has the same remedy, so possible losses are not reported beside it.
   if (first === undefined || losses.length > 0) return
   const { at, scope, token } = first
   const count = unique(possible.map((loss) => loss.scope)).length
@@ -50,7 +53,10 @@ export function describeLostMarks(finding: MarksLost, overview: Overview, now: n
   }
 }
 
-/** A new store has a new sealing key. Only the process that has created it knows that it is new. */
+/**
+ * Whether the tokens of earlier leases are refused because the store is new, and so has a new
+ * sealing key. Only the process that has created the store knows that it is new.
+ */
 function refusesEarlierTokens({ leases, storeCreatedAt, findings }: Overview): boolean {
   // The proxy reports each value of the setting `legacy` as a condition.
   const acceptsBareTokens = findings.some(
@@ -62,12 +68,18 @@ function refusesEarlierTokens({ leases, storeCreatedAt, findings }: Overview): b
 const EARLIER_LEASES =
   'The new store issues the numbers of earlier leases again, but refuses their tokens.'
 
-/** No stale token passes a store that has noticed its loss. */
+/**
+ * Whether `other` reports that the store has halted because of the loss. No stale token passes a
+ * halted store.
+ */
 export function repeatsHalt(_: MarksLost, other: Finding): boolean {
   return other.kind === 'store_failing' && codeOf(other) === 'marks_lost'
 }
 
-/** Fewer are probably former owners that have come back. */
+/**
+ * `below_floor` needs action from this many scopes on. Refusals in fewer scopes probably come from
+ * former owners that have returned.
+ */
 export const SCOPES_FOR_ACTION = 3
 
 export function* judgeBelowFloor({ reports, now }: Recorded): Iterable<Finding> {

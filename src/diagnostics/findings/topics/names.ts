@@ -1,4 +1,7 @@
-/** The names that writes declare: which are in use, which fail, and whether two of them change one URL. Names are untrusted client input. */
+/**
+ * Findings about declared names: which are in use, which fail, and whether two of them change one
+ * URL. Names are untrusted client input.
+ */
 import { NIGHTLY_MS } from '../../../base/duration.ts'
 import { groupBy, groupsByKey, sumBy, unique } from '../../../base/lists.ts'
 import { declaredScope } from '../../../core/routing/declared.ts'
@@ -25,7 +28,10 @@ import type {
 import type { Described } from '../wording.ts'
 import { findTrouble, HANDFUL, judgeRoutes, toFinding, underName } from './writes.ts'
 
-/** The most recently used come first, and the count of all others last. Undefined if no route declares scopes. */
+/**
+ * Lists the names in use, the most recently used first. An item that counts all unlisted names
+ * comes last. Undefined if no route declares scopes.
+ */
 export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | undefined {
   const declaring = routes.all.filter(({ config }) => config.declare !== undefined)
   if (declaring.length === 0) return undefined
@@ -44,14 +50,18 @@ export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | u
 
 type Failing = ApiFailing | WritesRefused
 
-/** On a route that works, each name is judged by the rule for routes. It is never more than a warning. */
+/**
+ * Applies the rule for routes (writes.ts) to each declared name on a route that works. The findings
+ * are warnings.
+ */
 export function judgeFailingNames(evidence: Recorded): Finding[] {
   const listed = new Set(evidence.config.routes.flatMap(({ declare = [] }) => declare))
   const failing = writesByName(evidence).flatMap(({ name, writes }) => {
     const trouble = findTrouble(writes, evidence)
     if (trouble === undefined) return []
     const finding = toFinding({ ...trouble, needsAction: false }, evidence)
-    // A name from a pattern may be used only once, so no success would ever follow an ordinary failure.
+    // A name from a pattern may be used only once, so that no success follows an ordinary failure.
+    // Report such a name only after more than `HANDFUL` failures.
     return finding.count > HANDFUL || listed.has(name) ? { name, finding } : []
   })
   if (failing.length === 0) return []
@@ -73,7 +83,8 @@ function writesByName(evidence: Recorded): { name: string; writes: CountedWrite[
       declaring.some((one) => one.label === route && declares(one, name)),
     )
   if (lists.length === 0) return []
-  // Only the stale writes have a scope. Those beside their owner's writes are gone already.
+  // Of the counted writes, only the stale ones have a `scope`. `countedWrites` has already dropped
+  // the expected retries of former owners.
   const stale = groupsByKey(
     countedWrites(evidence).flat(),
     (write) => 'scope' in write && write.scope,
@@ -100,7 +111,8 @@ function narrowToName(finding: Failing, name: string, evidence: Recorded): Faili
   if (finding.kind !== 'writes_refused')
     return { ...finding, name, routes: finding.routes.map(narrow) }
   const named = { ...finding, name, route: narrow(finding.route) }
-  // The groups of refusals mix the names. That of this name's last write has its time.
+  // A group of refusals can mix several names. So find the group of this name's last write by its
+  // time.
   const last = routeRecords(evidence)
     .flatMap(({ rows }) => rows)
     .filter(({ reason, until }) => reason === finding.reason && isoTime(until) === finding.until)
@@ -132,7 +144,10 @@ export function* judgeNames({ reports, routes, now }: Recorded): Iterable<Findin
   }
 }
 
-/** Those between replicas. Each has compared its own writes already. */
+/**
+ * Finds conflicts between the writes of different replicas. Each replica has already compared its
+ * own writes.
+ */
 function findConflicts(changes: readonly Change[]): Conflict[] {
   const inOrder = changes.toSorted((a, b) => a.at - b.at)
   return groupBy(inOrder, ({ url }) => url).flatMap((ofUrl) =>
@@ -143,7 +158,10 @@ function findConflicts(changes: readonly Change[]): Conflict[] {
   )
 }
 
-/** The user may have given the path another route since, or removed one of the names. */
+/**
+ * Whether the conflict can still occur. The user may have given the path another route since, or
+ * removed one of the names.
+ */
 function canRecur(conflict: Conflict, routes: Routes): boolean {
   return conflict.every(({ method, url, names }) => {
     const found = resolveExample(routes, { method, path: readablePath(url), isUpgrade: false })

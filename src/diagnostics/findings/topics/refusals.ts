@@ -50,7 +50,7 @@ import { withoutMisjudged } from '../wrong-marks.ts'
 
 type Judged = RefusalGroup & {
   readonly severity: Severity
-  /** The same request has since come in a form that would pass, from any sender. */
+  /** Whether the same request has since come in a form that would pass, from any sender. */
   readonly hasPassed: boolean
 }
 type Alike = readonly [Judged, ...Judged[]]
@@ -65,7 +65,7 @@ export function* judgeRefusals(evidence: Evidence): Iterable<Finding> {
   const groups = routeRecords(evidence).flatMap(({ rows, mode }) =>
     rows
       .filter(({ until }) => isRecent(until, evidence.now))
-      // `writes.ts` judges whether refused stale writes are the fence at work.
+      // `writes.ts` judges whether refused stale writes are expected.
       .filter(({ handling, reason }) => handling !== 'refused' || !STALE.has(reason))
       .filter((group) => hasUnlisted(group) || !hasPassed(group, senderKey(group.example)))
       .map((group) => ({ ...group, hasPassed: hasPassed(group, requestKey(group.example)) }))
@@ -82,7 +82,10 @@ function isCorrectable({ handling, reason }: RefusalGroup): boolean {
   return handling === 'observed' && reason !== 'stale' && reason !== OVERLAPPED
 }
 
-/** A write needs action while it is let through that enforcing would stop. `writes.ts` judges real refusals. */
+/**
+ * Writes need action if observe mode still forwards them, and enforcing would refuse them.
+ * `writes.ts` judges the writes that were really refused.
+ */
 function severityOf(
   group: Omit<Judged, 'severity'>,
   mode: Mode | undefined,
@@ -90,18 +93,22 @@ function severityOf(
 ): Severity {
   // The write was refused, but a proxy with such a bug must not say that all is well.
   if (group.reason === CHECK_FAILED) return 'warning'
-  // Its sender expects a fence.
+  // The write had a token, so its sender expects it to be fenced.
   if (group.handling === 'passed' && group.reason === 'unmatched' && group.example.hasToken)
     return 'warning'
   if (group.handling !== 'observed' || TRANSIENT.has(group.reason)) return 'note'
   // An ambiguous write is forwarded on any route, as long as none enforces.
   const isStillForwarded = mode === 'observe' || (onlyObserves && group.reason !== 'unmatched')
   if (!isStillForwarded) return 'note'
-  // The job may run elsewhere each time, or the other sender may be another job.
+  // If the same request has since passed from another sender, a warning remains. That sender may be
+  // the corrected job at a new address, or a different job.
   return group.hasPassed && !hasUnlisted(group) ? 'warning' : 'action'
 }
 
-/** A reader has no token, and its path need not name a scope. */
+/**
+ * The reasons for which a request that only reads may be refused: it has no token, and its path
+ * need not contain a scope.
+ */
 const OF_READERS: ReadonlySet<string> = new Set(['missing', 'ambiguous', 'unscoped'])
 
 function refusals(groups: Alike, evidence: Evidence): Refusals {
@@ -113,7 +120,7 @@ function refusals(groups: Alike, evidence: Evidence): Refusals {
         ? 'writes_overlapped'
         : 'refusals'
   const readingMethods = unique(groups.map(({ example }) => example.method)).filter(isReadOnly)
-  // A token without its name is a writer's mistake.
+  // A request with a token but without a valid scope is a writer's mistake, not a read.
   const readers = groups.filter(({ example }) => reason !== 'unscoped' || !example.hasToken)
   const reads = OF_READERS.has(reason) ? findReads(readers, evidence) : []
   const uncorrected = isCorrectable(groups[0]) ? findUncorrected(groups) : undefined
@@ -128,18 +135,22 @@ function findUncorrected(groups: Alike): WriteExample[] {
     ([group]) => group.example,
   )
   const programOf = ({ sender, userAgent }: Example) => `${sender}\n${userAgent}`
-  // The programs take turns, so that one with many paths hides no other.
+  // Alternate between the programs, so that one with many paths cannot hide the others.
   return roundRobin(groupBy(distinct, programOf).flat(), programOf)
     .slice(0, MAX_UNCORRECTED)
     .map((example) => showExample(example))
 }
 
-/** Verifying a suggestion takes time on the event loop. The other writes get theirs once these have a route. */
+/**
+ * Routes are suggested for at most this many groups, because verifying a suggestion blocks the
+ * event loop. The other groups get suggestions once these have a route.
+ */
 const SUGGESTED_FOR = 60
 
 function noRoute(groups: Alike, evidence: Evidence): NoRoute {
   const { config } = evidence
-  // The first routes cover every request. Whether one reads is asked afterwards.
+  // If there is no route yet, suggest routes for every request. Ask only later whether a request
+  // just reads.
   const reads = config.routes.length > 0 ? findReads(groups, evidence) : []
   // A refused write without a token may be a scanner's, which must not change the workers' route.
   const ofWorkers = groups.filter(
@@ -226,7 +237,7 @@ export function describeUnordered(finding: Refusals, _: Overview, now: number): 
   }
 }
 
-/** The table of routes has the details. */
+/** Describes the writes only briefly, because the table of routes lists their details. */
 export function describeListed(
   finding: Refusals | NoRoute,
   overview: Overview,
@@ -268,7 +279,10 @@ function remedyRefusals(finding: Refusals, overview: Overview): Advice[] {
   return mayRead ? [...questions, ...remedies] : [...remedies, ...questions]
 }
 
-/** `writes_refused` has the same writes, and their remedy, unless some of them may only read. */
+/**
+ * Whether a `writes_refused` finding already covers these writes and their remedy. It does not if
+ * some of them may only read.
+ */
 export function repeatsRefused(finding: Refusals, other: Finding): boolean {
   const { handling, route, reason, reads = [] } = finding
   if (handling !== 'refused' || reads.length > 0 || other.kind !== 'writes_refused') return false

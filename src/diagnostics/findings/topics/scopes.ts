@@ -1,4 +1,4 @@
-/** Single scopes that need attention. `show` explains each. */
+/** Findings about individual scopes that need attention. `show` explains each scope. */
 import { capitalized } from '../../../base/text.ts'
 import { wasLetThrough } from '../../diagnosis/entries.ts'
 import { situationOf } from '../../diagnosis/situation.ts'

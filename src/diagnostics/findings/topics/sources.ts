@@ -1,4 +1,7 @@
-/** What the replicas say about themselves: their store, their history, their settings and their conditions. */
+/**
+ * What the replicas say about themselves: their store, their history, their settings and their
+ * conditions.
+ */
 import { unique } from '../../../base/lists.ts'
 import { LASTING_MS, type TroubleCode } from '../../trouble.ts'
 import { hasRemedy, remedyFor } from '../../remedies/remedies.ts'
@@ -24,9 +27,9 @@ import type {
 import { atReplica, type Described } from '../wording.ts'
 
 export interface Failure {
-  /** The same for as long as one source keeps failing. */
+  /** Stays the same for as long as one source keeps failing. */
   readonly key: string
-  /** It needs action once it has gone on for this long. Infinite if it ends by itself. */
+  /** The failure needs action once it has lasted this long. Infinite if it ends by itself. */
   readonly toleratedMs: number
 }
 
@@ -49,7 +52,7 @@ export function* judgeSources(evidence: Evidence): Iterable<Finding> {
   }
 }
 
-/** What could not be read or written at this look. */
+/** The stores, histories and replicas that have failed in this check. */
 export function failuresIn(evidence: Evidence): (Failure & { readonly facts: Facts })[] {
   const { reports, replicas } = evidence
   const troubles = [
@@ -78,7 +81,7 @@ function toleratedMsOf(facts: Facts, evidence: Evidence): number {
   const stopMs = config.shutdownTimeoutMs + LASTING_MS
   if (kind === 'replica_unreadable') {
     const there = sessions.filter(({ address = UNKNOWN_ADDRESS }) => address === replica)
-    // It has died, or has just left. The others evict it.
+    // The replica has just left, or it has died and the others will evict it.
     if (there.every(({ isSilent }) => isSilent)) return Infinity
     return replica === UNKNOWN_ADDRESS ? 0 : stopMs
   }
@@ -87,12 +90,16 @@ function toleratedMsOf(facts: Facts, evidence: Evidence): number {
   if (code === 'slow') return LASTING_MS
   if (code !== 'start' && code !== 'handover') return 0
   const startMs = code === 'handover' ? stopMs : LASTING_MS
-  // Its settings are no older than its start. So one look is enough, which is all that the metric has.
+  // The replica has run for at least the age of its settings. So a single check can tell that its
+  // start is overdue. The metric relies on that, because it does not track failures over time.
   const ageMs = reports.find((report) => report.replica === replica)?.fencing?.ageMs ?? 0
   return ageMs >= startMs ? 0 : startMs
 }
 
-/** Replicas and proxies up to 0.4.0 send only a sentence. */
+/**
+ * The code of a failure. Releases up to 0.4.0 send only a sentence, from which this derives the
+ * code.
+ */
 export function codeOf({ code, trouble }: Pick<Facts, 'code' | 'trouble'>): TroubleCode {
   if (code !== undefined) return code
   if (trouble.startsWith('the proxy is stopping')) return 'stop'
@@ -197,7 +204,8 @@ export function* judgeReplicaSettings({ reports, sessions = [] }: Evidence): Ite
       const settings = differingSettings(own.fencing.digests, fencing.digests)
       return settings.length > 0 ? { replica, settings } : []
     }
-    // A replica of 0.3.0 reports only its modes, but its session says how it names scopes.
+    // A replica of 0.3.0 reports only its modes, but its session shows whether it names scopes
+    // differently.
     const hasOtherNames = sessions.some((one) => one.address === replica && one.hasOtherNames)
     return hasOtherNames || modes !== own.modes ? { replica, settings: [] } : []
   })
@@ -210,7 +218,10 @@ export function* judgeReplicaSettings({ reports, sessions = [] }: Evidence): Ite
   }
 }
 
-/** Whether a replica has just been reloaded with new settings, or has just joined replicas that have run for a while. */
+/**
+ * Whether a replica has just been reloaded with new settings, or has just joined replicas that have
+ * run for a while.
+ */
 function isRollout(reports: readonly ReplicaReport[]): boolean {
   const known = reports.flatMap(({ fencing }) => fencing ?? [])
   const recent = known.filter(({ ageMs }) => ageMs < ROLLOUT_STEP_MS)
@@ -251,7 +262,10 @@ export function* judgeConditions({ reports }: Recorded): Iterable<Finding> {
 
 const MAX_LENGTH = 700
 
-/** The replica that raised a condition has sent its words, so it may be one that this version lacks. */
+/**
+ * Uses the texts that the replica has sent with the condition, so it also describes conditions that
+ * this version does not know.
+ */
 export function describeCondition(
   finding: LastingCondition,
   overview: Overview,
@@ -261,7 +275,8 @@ export function describeCondition(
   const text = atReplica(finding) + readable(cause, MAX_LENGTH)
   // A setting or a path at the start keeps its case.
   const isName = event === 'config_warning' || /^\S*[A-Z.[/:-]/.test(text)
-  // The commands of the table would reach this replica.
+  // The commands in the table of remedies act on the responding replica, so they do not suit the
+  // condition of another one.
   const hasSteps = replica === undefined && hasRemedy(code)
   return {
     title: readable(summary, MAX_LENGTH),

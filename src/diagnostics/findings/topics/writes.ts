@@ -1,4 +1,7 @@
-/** The one rule that says whether the recent writes of a route mostly work. */
+/**
+ * Judges whether the recent writes of a route mostly work. `names.ts` applies the same rule to
+ * declared names.
+ */
 import { groupBy, maxBy, sumBy, unique } from '../../../base/lists.ts'
 import { longestWaitMs } from '../../../config/settle.ts'
 import { recentOf } from '../../records/recent.ts'
@@ -35,7 +38,10 @@ import {
 } from '../streaks.ts'
 import { atReplica, nameReason, nameRoute, nameWriters, type Described } from '../wording.ts'
 
-/** So many failures beside a success are ordinary. So many successes in a row show that a route has recovered. */
+/**
+ * Up to this many failures near a success are ordinary. This many successes in a row show that a
+ * route has recovered.
+ */
 export const HANDFUL = 5
 
 type Writes = readonly CountedWrite[]
@@ -55,8 +61,9 @@ export function judgeRecentWrites(evidence: Recorded): Finding[] {
 }
 
 /**
- * An observed write without a token does not count against its route if the API rejects it, because scanners send
- * such writes. But if no write has succeeded, the API may reject all that comes through the proxy.
+ * Warns if the API rejects observed writes, and no write has succeeded recently. The API may then
+ * be rejecting everything that comes through the proxy. `judgeRoutes` misses that: it ignores
+ * rejected writes without a token, because scanners send such writes.
  */
 function* judgeRejections(evidence: Recorded): Iterable<Finding> {
   const { now } = evidence
@@ -78,7 +85,7 @@ function* judgeRejections(evidence: Recorded): Iterable<Finding> {
 export function* judgeRoutes(evidence: Recorded): Iterable<ApiFailing | WritesRefused> {
   const routes = countedWrites(evidence)
   const all = inOrder(routes.flat())
-  // An API that fails every write may fail only a few on each route.
+  // Judge all routes together first, because a failing API may get only a few writes on each route.
   const ofApi = findTrouble(
     all.filter((one) => hasWorked(one) || isOfApi(one.result)),
     evidence,
@@ -95,7 +102,10 @@ export function* judgeRoutes(evidence: Recorded): Iterable<ApiFailing | WritesRe
   }
 }
 
-/** A finding speaks of the last writes to its routes, so it counts those that were refused meanwhile, too. */
+/**
+ * Adds the writes that the proxy refused on the same routes in the same period. The finding speaks
+ * of "the last N writes" to these routes, so it must count them too.
+ */
 function withRefusals(ofApi: Trouble, all: Writes): Trouble {
   const routes = routesOf(ofApi.recent)
   const { since } = streakOf(ofApi.recent)
@@ -105,7 +115,10 @@ function withRefusals(ofApi: Trouble, all: Writes): Trouble {
   return { ...ofApi, recent: [...ofApi.recent, ...laterThan(refused, since)] }
 }
 
-/** Refusals that need action, among writes whose other failures are those of the API. */
+/**
+ * Judges a route's refusals alone, when its failures at the API are already reported. Undefined
+ * unless the refusals need action.
+ */
 function findRefusals(recent: Writes, evidence: Recorded): Trouble | undefined {
   const withoutApi = recent.filter(({ result }) => !isOfApi(result))
   const trouble = findTrouble(withoutApi, evidence)
@@ -116,7 +129,8 @@ function judgeRoute(writes: Writes, all: Writes, evidence: Recorded): Trouble | 
   if (hasRecovered(writes)) return undefined
   const trouble = findTrouble(writes, evidence)
   if (trouble?.needsAction !== true) return findFailingReplica(writes, evidence) ?? trouble
-  // No write without a route can work, so only those on the routes show that its sender was corrected.
+  // A write without a route cannot work. So only a later success on some route suggests that its
+  // sender was corrected.
   const { until } = streakOf(trouble.recent)
   const mayBeCorrected =
     writes[0]?.route === NO_ROUTE &&
@@ -125,7 +139,7 @@ function judgeRoute(writes: Writes, all: Writes, evidence: Recorded): Trouble | 
   return { ...trouble, needsAction: !mayBeCorrected }
 }
 
-/** A replica whose writes went on failing while those of another one worked. */
+/** Finds a replica whose writes kept failing while those of another replica worked. */
 function findFailingReplica(writes: Writes, evidence: Recorded): Trouble | undefined {
   return groupBy(writes, ({ replica = '' }) => replica)
     .map((own) => findTrouble(own, evidence))
@@ -150,7 +164,7 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
     return undefined
   const unbroken = isUnbroken ? withoutEndedOutages(inARow, evidence) : []
   const classes = groupBy(unbroken, ({ result }) => classOf(result))
-  // The remedy for an earlier cause may have been applied already.
+  // Report the latest cause, because the remedy for an earlier one may have been applied already.
   const urgent = maxBy(
     classes.filter((alike) => needsAction(alike, unbroken, lastWorked >= 0, evidence)),
     (alike) => streakOf(alike).until,
@@ -167,7 +181,10 @@ function isHandful(
   return count <= HANDFUL && isRecent(workedAt, until)
 }
 
-/** An outage of earlier days has not gone on, if the API has responded since, on any route. */
+/**
+ * Drops the failures of an outage that was over 26 hours ago, if the API has responded since on any
+ * route.
+ */
 function withoutEndedOutages(failed: Writes, evidence: Recorded): Writes {
   const isOldOutage = ({ result, until }: CountedWrite) =>
     (OUTAGES.has(result) || result === 'unreachable') && !isRecent(until, evidence.now)
@@ -183,7 +200,9 @@ function withoutEndedOutages(failed: Writes, evidence: Recorded): Writes {
   return failed.filter((one) => !isOldOutage(one) || one.until > respondedAt)
 }
 
-/** Failures from before a recovery must not add up with later ones. */
+/**
+ * Drops the writes before the last recovery, so that their failures do not add up with later ones.
+ */
 function sinceRecovery(writes: Writes): Writes {
   const start = writes.findLastIndex((_, i) => hasRecovered(writes.slice(i, i + HANDFUL)))
   return writes.slice(Math.max(0, start))
@@ -193,7 +212,10 @@ function hasRecovered(writes: Writes): boolean {
   return writes.length >= HANDFUL && writes.slice(-HANDFUL).every(hasWorked)
 }
 
-/** `failed` are those of one class among `inARow`, and no write has worked since the first of them. */
+/**
+ * `inARow` are the failures since the last success. `failed` are those of them that belong to one
+ * class (see `classOf`).
+ */
 function needsAction(
   failed: readonly [CountedWrite, ...CountedWrite[]],
   inARow: Writes,
@@ -205,14 +227,16 @@ function needsAction(
   if (!isRecent(streak.until, now)) return false
   const areMany = streak.count >= REFUSALS_IN_A_ROW
   const goesOn = areMany && isOngoing(streak.until, now)
-  // Any response ends `api_unreachable`, but a 5xx does not end the outage.
+  // Failed connections count towards the outage. A 5xx ends `api_unreachable`, as any response
+  // does, but it does not end the outage.
   const unsent = inARow.filter((one) => one.result === 'unreachable' && one.until <= streak.until)
   const outage = streakOf([...unsent, ...failed])
   const kind = classOf(failed[0].result)
   switch (kind) {
-    // The scope's owner may write at a replica that was not asked. `mark_too_high` needs action if the mark is wrong.
+    // Stale writes need no action here, because the scope's owner may be writing at a replica that
+    // was not asked. If the mark is wrong, `mark_too_high` needs action.
     case 'stale':
-    // `api_unreachable` has this result, and also knows of later reads.
+    // `api_unreachable` reports this result, and also takes later reads into account.
     case 'unreachable':
       return false
     case 'busy':
@@ -281,7 +305,10 @@ export function toFinding(trouble: Trouble, evidence: Recorded): ApiFailing | Wr
   return { kind: 'writes_refused', route, senders, writers, ...facts }
 }
 
-/** The counts should fit the stated period, but not at the cost of the reason or of a failing route. */
+/**
+ * The writes that a finding counts. Prefers `completePart`, so that the counts fit the stated
+ * period, unless that part lacks the reason or one of the failing routes.
+ */
 function statedWrites({ recent, reason }: Trouble): Writes {
   const complete = completePart(recent)
   const failingRoutes = (writes: Writes) => routesOf(writes.filter((one) => !hasWorked(one))).length
@@ -310,7 +337,7 @@ function countOf(writes: Writes): number {
 
 export function describeFailing(finding: ApiFailing, overview: Overview, now: number): Described {
   const { routes, reason, name } = finding
-  // The API accepts the Host header of the other names.
+  // Writes under other names work, so the API does not reject the `Host` header.
   const cause = name !== undefined && Number(reason) > 0 ? 'api_error' : reason
   const where =
     routes.length > 3 ? counted(routes.length, 'route') : listNames(routes.map(nameRoute))
@@ -322,7 +349,10 @@ export function describeFailing(finding: ApiFailing, overview: Overview, now: nu
   }
 }
 
-/** Until the API responds again, `api_unreachable` says more. It does not say which name has lost its writes. */
+/**
+ * Until the API responds again, `api_unreachable` says more than this finding. A finding about one
+ * name stays, because `api_unreachable` does not say whose writes have failed.
+ */
 export function repeatsUnreachable({ reason, name }: ApiFailing, other: Finding): boolean {
   return reason === 'unreachable' && name === undefined && other.kind === 'api_unreachable'
 }
@@ -338,7 +368,8 @@ export function describeRefused(
   const which = route === NO_ROUTE ? 'with a token and no route' : `to ${nameRoute(route)}`
   const refused = count < writes ? 'are often refused' : 'are refused'
   const who = nameWriters(finding)
-  // A few writes without a route are more likely to have a wrong URL. The notes have the route for them.
+  // If only a few writes have no route, their URL is probably wrong. The `no_route` note suggests a
+  // route for them.
   const advice =
     reason === 'unmatched' && finding.severity === 'action'
       ? remedyUnrouted(who, overview)
@@ -355,14 +386,20 @@ export function repeatsStore({ reason }: WritesRefused, { kind, severity }: Find
   return reason === 'unavailable' && kind === 'store_failing' && severity === 'action'
 }
 
-/** These findings have the remedy for stale writes, and the senders are not to blame. */
+/**
+ * Whether this finding blames a mark or the floor for stale writes. It then gives the remedy, and
+ * the senders are not at fault.
+ */
 function blamesMark({ kind, severity }: Finding): boolean {
   return severity === 'action' && (kind === 'below_floor' || kind === 'mark_too_high')
 }
 
 const RECOVERY = 'This finding ends after five successful writes in a row, or sooner.'
 
-/** Follows the route in a finding about one name, so that a `status` of 0.4.0 does not blame the whole route. */
+/**
+ * The suffix of the route in a finding about one name. Without it, the `status` of 0.4.0 would
+ * blame the whole route.
+ */
 export function underName(name: string): string {
   return ` under the name ${name}`
 }
@@ -389,7 +426,7 @@ function describeCounts(finding: ApiFailing | WritesRefused, where: string, now:
     count === writes
       ? `none of ${last} has worked`
       : `${thousands(count)} of ${last} have not worked`
-  // Of failures in a row, only the last reason is known.
+  // A finding without `reasons` gives only the reason of the last failure.
   if (reasons === undefined) return say(`${share}: the last ${describeFailure(reason, 1)},`)
   const others = sumBy(reasons.slice(MAX_REASONS), (one) => one.count)
   const parts = [
