@@ -13,14 +13,15 @@ import {
 import { NEW_TABLE, Table, type RowUpdate, type NewRow } from './table.ts'
 
 /**
- * Opens the history file, limits its size, and recovers from errors. All calls block, and run in the history's
- * thread.
+ * Opens the history file, limits its size, and recovers from errors. All calls block, and run in
+ * the history's thread.
  *
- * The store needs the disk more than the history does. So the history leaves `maxBytes` free, or a quarter of a
- * small disk. If less is free, the history shrinks, if necessary to nothing.
+ * The store needs the disk more than the history does. So the history leaves `maxBytes` free, or a
+ * quarter of a small disk. If less is free, the history shrinks, if necessary to nothing.
  *
- * Several processes may share the file, for example during a handover. Any of them may replace it, and an operator
- * may delete it. So each process checks periodically that it still has the current file.
+ * Several processes may share the file, for example during a handover. Any of them may replace it,
+ * and an operator may delete it. So each process checks periodically that it still has the current
+ * file.
  */
 
 /** "fenh" */
@@ -31,10 +32,13 @@ const SCHEMA = 1
 
 export interface Limits {
   readonly folder: string
-  /** A command leaves a missing directory alone, because the proxy may run as another user. */
+  /**
+   * Whether to create `folder` if it is missing. Commands do not, because the proxy may run as
+   * another user.
+   */
   readonly createsFolder?: boolean
   readonly keepMs: number
-  /** For the file and its `-wal`. */
+  /** The size limit of the file and its `-wal` together. */
   readonly maxBytes: number
 }
 
@@ -50,7 +54,9 @@ const CHECK_EVERY_MS = 1_000
 /** How long entries may outlive `keepMs`. Deleting them in batches saves disk writes. */
 const LATE_MS = 60_000
 
-/** A single failure may be transient, and loses nothing. */
+/**
+ * How many consecutive failures cause a warning. A single one may be transient, and loses nothing.
+ */
 const WARN_AFTER = 2
 
 export type Warned = (message: string, trouble: HistoryTrouble) => void
@@ -66,7 +72,10 @@ export class HistoryFile {
   /** Detects that the file was replaced or deleted. */
   #inode: number | undefined
   #isInMemory = false
-  /** A directory that is deleted later is not created again: someone may be about to move it back. */
+  /**
+   * Cleared once the directory exists. If it disappears later, it is not created again, because
+   * someone may be about to move it back.
+   */
   #mustCreateFolder: boolean
   #checkedAt = -Infinity
   /** How large the file may be now. */
@@ -169,13 +178,14 @@ export class HistoryFile {
     const free = bavail * bsize
     // The rest of `maxBytes` is for the `-wal`.
     this.#allowed = Math.min(maxBytes * 0.8, size + free - reserve)
-    // Below `reserve`, or a history that has grown to its limit would keep stopping.
+    // The threshold is below `reserve`. Otherwise a history that has grown to its limit would stop
+    // writing again and again.
     const wasShort = this.#isShort
     this.#isShort = free < reserve / 2
     if (wasShort && !this.#isShort) this.#noteSuccess()
   }
 
-  /** Deleting entries needs space too. If there is none, deletes the whole file. */
+  /** Deletes some entries. That needs space too, so if it fails, deletes the whole file. */
   #freeSpace(): void {
     try {
       this.#table.deleteSome()
@@ -186,7 +196,7 @@ export class HistoryFile {
     }
   }
 
-  /** Renames a corrupt file, replacing any earlier one. */
+  /** Renames a corrupt file to `history.db.damaged`, replacing any earlier file of that name. */
   #replace(why: string): string {
     this.close()
     const aside = `${this.#path}.damaged`
@@ -245,8 +255,8 @@ const SUFFIXES = ['', '-wal', '-shm']
 
 function openFile(path: string): Database.Database {
   try {
-    // SQLite would make the file world-readable, and the `-wal` inherits its mode. An existing file must not be
-    // opened here: it may be the store, and closing it would drop the store's lock.
+    // SQLite would make the file world-readable, and the `-wal` inherits its mode. An existing file
+    // must not be opened here: it may be the store, and closing it would drop the store's lock.
     closeSync(openSync(path, 'wx', MODE))
   } catch (error) {
     if (codeOf(error) !== 'EEXIST') throw error
@@ -264,7 +274,8 @@ function setUp(db: Database.Database): void {
     // Takes effect only before the first table is created.
     db.pragma('auto_vacuum = INCREMENTAL')
     db.pragma('journal_mode = WAL')
-    // A power failure may cost the latest entries. A crash of the process costs none that was written.
+    // A power failure may cost the latest entries. A crash of the process costs none that was
+    // written.
     db.pragma('synchronous = NORMAL')
     // Paths can hold personal data, so a deleted entry must not stay in the file's free space.
     db.pragma('secure_delete = ON')

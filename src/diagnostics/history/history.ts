@@ -2,37 +2,43 @@ import type { Sender } from '../../base/sender.ts'
 import type { Token } from '../../base/token.ts'
 
 /**
- * A record of owners, refusals and manual changes, used only for diagnosis. It never delays a write. If the disk
- * is slow or full, entries are lost.
+ * A record of owners, refusals and manual changes, used only for diagnosis. It never delays a
+ * write. If the disk is slow or full, entries are lost.
  */
 export interface History {
   /**
-   * Records an event. Returns at once, and never throws. Events in the same minute with the same scope, token,
-   * holder and result become one entry with a count. Except for accepted writes, they must also have the same
-   * address and client certificate.
+   * Records an event. Returns at once, and never throws. Events in the same minute with the same
+   * scope, token, holder and result become one entry with a count. Except for accepted writes, they
+   * must also have the same address and client certificate.
    *
-   * `sender` is called synchronously or not at all. An entry starts with its first request, and is updated to a
-   * recent one.
+   * `sender` is called synchronously or not at all. An entry first describes the request of its
+   * first event, and later that of a recent event.
    */
   note(happened: NewEvent, sender?: () => Sender): void
 
   /** Newest first, including entries that are not written yet. Rejects with a `HistoryError`. */
   find(query: HistoryQuery): Promise<HistoryEntry[]>
 
-  /** Undefined if nothing outlasts the process. */
+  /** Undefined if this history does not persist across restarts. */
   readonly records?: RecordFile
 
   /** Flushes pending entries, for at most a second. */
   close(): Promise<void>
 }
 
-/** Stores the text of `src/diagnostics/records/` beside the entries. Both methods reject with a `HistoryError`. */
+/**
+ * Stores named texts beside the entries, such as the records of `src/diagnostics/records/`. Both
+ * methods reject with a `HistoryError`.
+ */
 export interface RecordFile {
   load(name: string): Promise<string | undefined>
   save(name: string, text: string): Promise<void>
 }
 
-/** How the history is impaired. `historyUnwritable` and `diskFull` end with the next successful write. */
+/**
+ * How the history is impaired. `historyUnwritable` and `diskFull` end with the next successful
+ * write.
+ */
 export type HistoryTrouble = 'historyUnwritable' | 'diskFull' | 'historyOff' | 'historyReset'
 
 /** The history cannot be read. `message` tells an operator why. */
@@ -44,31 +50,33 @@ export class HistoryError extends Error {
 export class SlowHistoryError extends HistoryError {}
 
 /**
- * The names are those of the log's events. `write` and `write_passed` are not logged. Add no name: `show` of 0.2.0
- * fails on an entry that it does not know, and replicas read each other's entries.
+ * The event types, named as in the log. `write` and `write_passed` are not logged. Do not add a
+ * type: replicas read each other's entries, and `show` in version 0.2.0 fails on an unknown one.
  */
 export const HISTORY_EVENTS = [
   'started',
   'stopped',
   'reloaded',
   /**
-   * Writes of the owner that got an upstream response. With the `result` `overlapped`: an observed write was still
-   * open when a newer owner's began.
+   * Writes of the owner that got an upstream response. With the `result` `overlapped`: an observed
+   * write was still open when a newer owner's began.
    */
   'write',
-  /** The scope has its first mark, or a newer one. */
+  /** The scope's mark was created or raised. */
   'takeover',
   'lease_granted',
   'lease_expired',
   'lease_released',
   'lease_abandoned',
-  /** A client requested a lease that another client holds. `result` is `left` if it disconnected. */
+  /**
+   * A client requested a lease that another client holds. `result` is `left` if it disconnected.
+   */
   'lease_refused',
   'stale_write',
   'unissued_write',
-  /** Refused for another reason, which is `result`. */
+  /** A write was refused for another reason, which `result` specifies. */
   'write_refused',
-  /** Waited at the barrier for too long. `result` is `left` if the client gave up first. */
+  /** A write waited at the barrier for too long. `result` is `left` if the client gave up first. */
   'barrier_timeout',
   'superseded',
   'outcome_unknown',
@@ -77,8 +85,8 @@ export const HISTORY_EVENTS = [
   'raised_by_hand',
   'reset_by_hand',
   /**
-   * Events were dropped by the rate limit, or because the disk failed. `count` is their number. `result` is their
-   * type, unless there were several.
+   * Events were dropped by the rate limit, or because the disk failed. `count` is their number.
+   * `result` is their type, and is absent if the entry counts events of any type.
    */
   'left_out',
   /** A write took longer than its route's `settle`. */
@@ -108,9 +116,9 @@ export interface NewEvent {
 /** An entry as queries return it. All values are JSON. */
 export interface HistoryEntry {
   readonly event: HistoryEvent
-  /** The first of `count`, as ISO 8601. */
+  /** When the first of the `count` events happened, as ISO 8601. */
   readonly at: string
-  /** The last of them. */
+  /** When the last event happened. */
   readonly until: string
   readonly count: number
   readonly route?: string
@@ -126,9 +134,9 @@ export interface HistoryEntry {
   readonly client?: string
   readonly traceId?: string
   readonly method?: string
-  /** Without its query. */
+  /** The request's path, without the query. */
   readonly path?: string
-  /** The replica that recorded it, unless it is the responding one. */
+  /** The replica that recorded the entry. Absent if that is the responding replica. */
   readonly replica?: string
 }
 
@@ -141,6 +149,6 @@ export interface HistoryQuery {
   readonly since?: number
   /** Entries that begin before this time. */
   readonly before?: number
-  /** At most 1000 are found. */
+  /** A search returns at most 1000 entries, whatever the limit. */
   readonly limit: number
 }

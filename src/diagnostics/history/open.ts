@@ -28,8 +28,8 @@ export interface HistorySettings extends Limits {
 }
 
 /**
- * Opens `history.db` in a directory. Returns at once and never throws. A slow, full or read-only disk only loses
- * history.
+ * Opens `history.db` in a directory. Returns at once and never throws. A slow, full or read-only
+ * disk only loses history.
  */
 export function openHistory(settings: HistorySettings): History {
   return new SqliteHistory(settings)
@@ -61,7 +61,7 @@ class SqliteHistory implements History {
   readonly #tally = new Tally()
   readonly #now: () => number
   readonly #settings: HistorySettings
-  /** Runs until the history closes: after an upgrade its code could not be loaded again. */
+  /** Runs until the history closes, because its code could not be loaded again after an upgrade. */
   #thread: Worker | undefined
   /** In the order in which the thread responds. */
   readonly #waiting: Waiting[] = []
@@ -71,8 +71,8 @@ class SqliteHistory implements History {
   #saved: Promise<unknown> = Promise.resolve()
   #searches = 0
   /**
-   * Resolves when no search is running. Searches run one at a time, so that flushes can run in between, and
-   * searches that have timed out are skipped.
+   * Resolves when no search is running. Searches run one at a time, so that flushes can run in
+   * between, and searches that have timed out are skipped.
    */
   #searched = Promise.resolve()
   /** Why there is no history any more. */
@@ -128,7 +128,8 @@ class SqliteHistory implements History {
     let isWanted = true
     const search = this.#searched.then(async () => {
       if (!isWanted) return undefined
-      // At least one: a running flush may hold all entries, and then fail and put them back.
+      // Asks to save at least one entry, even if none is queued. A running flush may hold all
+      // entries, and then fail and put them back.
       const isWritten = await this.#save(Math.max(1, this.#tally.waiting))
       const unwritten = isWritten ? [] : changesOf(this.#tally.newest).fresh
       return this.#ask('find', { query, unwritten })
@@ -158,8 +159,8 @@ class SqliteHistory implements History {
     }
     await within(monotonicClock, CLOSE_WITHIN_MS, stop())
     this.#end('the history is closed')
-    // If the disk hangs, the thread ends later. Terminating it could abort the process: better-sqlite3 cannot
-    // throw an error in a thread that is being terminated.
+    // If the disk hangs, the thread ends later. Terminating it could abort the process:
+    // better-sqlite3 cannot throw an error in a thread that is being terminated.
     this.#thread?.unref()
   }
 
@@ -182,7 +183,7 @@ class SqliteHistory implements History {
         try {
           this.#tally.written(batch, await this.#ask('write', changesOf(batch)))
         } catch {
-          // The thread has warned.
+          // The thread warns the operator about failures.
           this.#tally.putBack(batch)
           return false
         }

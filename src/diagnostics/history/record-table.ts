@@ -1,6 +1,6 @@
 import type { Database } from 'better-sqlite3'
 
-/** Releases without this table ignore it, so it needs no new format version. */
+/** Older releases ignore this table, so it needs no new format version. */
 const NEW_TABLE = `
   CREATE TABLE IF NOT EXISTS records (
     name TEXT PRIMARY KEY,
@@ -8,13 +8,17 @@ const NEW_TABLE = `
     json TEXT NOT NULL
   ) STRICT`
 
-/** An unchanged row is written again at most this often. `history.keep` is at least a day. */
+/**
+ * How often an unchanged row is saved again, at most. That keeps it from expiring, because
+ * `history.keep` is at least a day.
+ */
 const RENEW_AFTER_MS = 3_600_000
 
 /**
- * The records of each proxy that uses the file. Each removes the old details from its own rows, and deletes those of
- * others that were last saved before `keptSince`. Some rows change only at a start, so each save also renews the other
- * rows of its process. Every method may throw SQLite errors.
+ * Stores the records of each proxy that uses the file. Each proxy removes the old details from its
+ * own rows. A save deletes all rows that were last saved before `keptSince`. Some rows change only
+ * at a start, so a save also renews the other rows of its process. Every method may throw SQLite
+ * errors.
  */
 export class RecordTable {
   readonly #db: Database

@@ -5,8 +5,8 @@ import { RecordTable } from './record-table.ts'
 import type { SenderColumns } from './tally.ts'
 
 /**
- * An entry's id is its start time in µs since 1970. Entries of the same millisecond are numbered consecutively. So
- * every index is in chronological order.
+ * An entry's id is its start time in µs since 1970. Entries of the same millisecond are numbered
+ * consecutively. So every index is in chronological order.
  */
 export const NEW_TABLE = `
   CREATE TABLE IF NOT EXISTS entries (
@@ -63,8 +63,8 @@ export type State = readonly [
 const DELETE_BATCH = 1_000
 
 /**
- * Limits search results, because clients can make each entry several KiB long. If the thread ran out of heap,
- * better-sqlite3 would abort the process.
+ * Limits search results, because clients can make each entry several KiB long. If the thread ran
+ * out of heap, better-sqlite3 would abort the process.
  */
 const MAX_FOUND = 1_000
 
@@ -72,7 +72,7 @@ const MAX_FOUND = 1_000
 const SEARCH_WITHIN_MS = 1_000
 const SEARCHED_AT_ONCE = 50_000
 
-/** The largest `Date` is too large for an id. This is in the year 2255. */
+/** The latest time that an id can represent, in the year 2255. The largest `Date` is too large. */
 const MAX_TIME = Math.floor(Number.MAX_SAFE_INTEGER / 1000)
 
 /** The longest time that an entry spans, except for `left_out`. */
@@ -112,7 +112,7 @@ export class Table {
   #insert([at, event, route, scope, token, ...others]: NewRow): number {
     const [holder, result, by, state] = others
     let id = at === this.#last.at ? this.#last.id + 1 : at * 1000
-    // Another process may have taken it.
+    // Another process may have used this id.
     while (this.#sql.has.get(id) !== undefined) id++
     this.#last = { at, id }
     const what = [event, route, scope, textOf(token), holder, result, by]
@@ -121,7 +121,7 @@ export class Table {
     return id
   }
 
-  /** The newest first. Throws a `HistoryError` if a search for text takes too long. */
+  /** Returns entries, newest first. Throws a `HistoryError` if a text search takes too long. */
   find(query: HistoryQuery): HistoryEntry[] {
     const { since, before = MAX_TIME, text } = query
     const earliest = Math.max(0, (since ?? 0) - LONGEST_MS) * 1000
@@ -148,7 +148,7 @@ export class Table {
         'id >= $start AND id < $end',
         since !== undefined && 'until >= $since',
         scope !== undefined && 'scope = $scope',
-        // The `+` keeps SQLite from using the index of events: one scope has fewer entries.
+        // The `+` makes SQLite use the scope index, which yields fewer rows than the event index.
         event !== undefined && `${scope === undefined ? '' : '+'}event = $event`,
         text !== undefined && `(${SEARCHED.map(containsText).join(' OR ')})`,
       ].filter((condition) => condition !== false)
@@ -176,13 +176,16 @@ export class Table {
     return changes
   }
 
-  /** Deletes the oldest entries of the most frequent event type, so that rare events survive. Returns their number. */
+  /**
+   * Deletes the oldest entries of the most frequent event type, so that rare events survive.
+   * Returns their number.
+   */
   deleteSome(): number {
     this.#counts ??= new Map(this.#sql.count.all())
     const [most] = [...this.#counts].sort(([, a], [, b]) => b - a)
     if (most === undefined) return 0
     const [event, count] = most
-    // A full history may have few entries, if they are long.
+    // Deletes about a quarter at most, because a full history may consist of a few long entries.
     const piece = Math.min(DELETE_BATCH, Math.ceil(count / 4))
     const { changes } = this.#sql.deleteOldest.run(event, piece)
     // Another process may have written or deleted some, too.

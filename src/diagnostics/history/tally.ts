@@ -4,12 +4,12 @@ import type { Token } from '../../base/token.ts'
 import type { NewEvent, HistoryEvent } from './history.ts'
 
 /**
- * Aggregates events until they are written. This runs for every proxied write, so it must be very cheap. Entries
- * must not reference a request: V8 would promote the last 100 ms of requests to its old generation, which costs
- * more than everything else here.
+ * Aggregates events until they are written. This runs for every proxied write, so it must be very
+ * cheap. Entries must not reference a request: V8 would promote the last 100 ms of requests to its
+ * old generation, which costs more than everything else here.
  *
- * Thousands of new entries per second would soon displace the rest of the history. So new entries are rate-limited
- * per event type and per scope. The excess is only counted, as `left_out`.
+ * Thousands of new entries per second would soon displace the rest of the history. So new entries
+ * are rate-limited per event type and per scope. The excess is only counted, as `left_out`.
  */
 export class Tally {
   #minute = NaN
@@ -55,10 +55,11 @@ export class Tally {
   }
 
   /**
-   * The entries to write next. Call `written` or `putBack` with them before the next `take`.
+   * Dequeues the entries to write next. Call `written` or `putBack` with them before the next
+   * `take`.
    *
-   * Where thousands of scopes are busy, all their entries change all the time. So new entries come first,
-   * and only some of the others are written at a time.
+   * If thousands of scopes are busy, their entries change constantly. So new entries have priority,
+   * and a batch includes only a few changed ones.
    */
   take(): Entry[] {
     const batch = [...this.#fresh.splice(0, MAX_FRESH), ...this.#changed.splice(0, MAX_CHANGED)]
@@ -71,17 +72,17 @@ export class Tally {
     return this.#fresh.slice(-MAX_FRESH)
   }
 
-  /** `ids` are those of the new ones among the entries, in their order. */
+  /** Notes that `batch` was written. `ids` are the row ids of its new entries, in order. */
   written(batch: readonly Entry[], ids: readonly number[]): void {
     const fresh = batch.filter(({ id }) => id === undefined)
     for (const [i, entry] of fresh.entries()) entry.id = ids[i]
     if (this.#overflow?.id !== undefined) this.#overflow = undefined
   }
 
-  /** The entries could not be written. */
+  /** Queues a batch again that could not be written. */
   putBack(batch: readonly Entry[]): void {
     for (const entry of batch.toReversed()) {
-      // It has changed meanwhile, and is queued already.
+      // The entry has changed meanwhile, and is queued already.
       if (entry.isWaiting) continue
       entry.isWaiting = true
       this.#queueOf(entry).unshift(entry)
@@ -92,7 +93,10 @@ export class Tally {
     return id === undefined ? this.#fresh : this.#changed
   }
 
-  /** A write without a route has no scope, so its path, without numbers, takes that place. */
+  /**
+   * The key of a write without a route. It has no scope, so the key is its path with each number
+   * replaced by 0.
+   */
   #pathKey(from: Sender | undefined): string {
     const key = `\0${copyOf(from?.path, MAX_SENDER)?.replace(/\d+/g, '0')}`
     if (this.#paths.size < MAX_PATHS) this.#paths.add(key)
@@ -105,7 +109,9 @@ export class Tally {
     return entry
   }
 
-  /** A new entry, or the one that counts what is left out. */
+  /**
+   * Creates an entry. If a limit is reached, returns a `left_out` entry to count the event instead.
+   */
   #begin(happened: NewEvent, now: number, from?: Sender, key?: string): Entry {
     if (this.#fresh.length >= MAX_WAITING) {
       return (this.#overflow ??= new Entry({ event: 'left_out' }, now, undefined))
@@ -149,23 +155,35 @@ export class Tally {
 }
 
 /**
- * Equal events in one minute of the clock share an entry, so that a busy owner costs one row a minute. Events are equal if
- * they have the same type, route, scope, token, holder, result and sender. The sender of an accepted write does not count.
+ * Equal events in one minute of the clock share an entry, so that a busy owner costs one row a
+ * minute. Events are equal if they have the same type, route, scope, token, holder, result and
+ * sender. The sender is not compared for accepted writes.
  */
 const MINUTE_MS = 60_000
 
 const WINDOW_MS = 10_000
 
-/** The limit of new entries per event type in `WINDOW_MS`. So a flood of one type cannot displace the others. */
+/**
+ * The limit of new entries per event type in `WINDOW_MS`. So a flood of one type cannot displace
+ * the others.
+ */
 export const MAX_PER_EVENT = 500
-/** The limit of new entries per event type and scope in a minute. So one scope cannot use up `MAX_PER_EVENT`. */
+/**
+ * The limit of new entries per event type and scope in a minute. So one scope cannot use up
+ * `MAX_PER_EVENT`.
+ */
 export const MAX_PER_SCOPE = 60
-/** Further unmatched paths in a minute share one entry, because a scanner tries thousands. */
+/**
+ * How many unmatched paths get entries of their own in a minute. Further paths are counted
+ * together, because a scanner tries thousands.
+ */
 const MAX_PATHS = 20
-/** The queue limit while the disk fails, which bounds the memory. Further events are only counted. */
+/**
+ * The queue limit while the disk fails, which bounds the memory. Further events are only counted.
+ */
 export const MAX_WAITING = 5000
 
-/** How many are written at a time. */
+/** How many new entries, and how many changed entries, a batch may contain. */
 const MAX_FRESH = 500
 const MAX_CHANGED = 100
 
@@ -181,7 +199,7 @@ export class Entry {
   readonly remote: string | undefined
   readonly client: string | undefined
   readonly at: number
-  /** The one before it in the same minute and scope. */
+  /** The previous entry of the same minute and scope. */
   readonly previous: Entry | undefined
   mark: Token | undefined
   until: number
@@ -190,7 +208,7 @@ export class Entry {
   sender: string | undefined
   /** The row id. Undefined until the entry is written. */
   id: number | undefined
-  /** It is new or has changed, and waits to be written. */
+  /** Whether the entry is queued to be written, because it is new or has changed. */
   isWaiting = false
 
   constructor(happened: NewEvent, at: number, previous: Entry | undefined, from?: Sender) {

@@ -11,12 +11,11 @@ import type { RowUpdate, NewRow } from './table.ts'
 
 /** SQLite runs in this thread, so that the event loop never waits for the disk. */
 
-/** Requests to the thread. */
 export interface Requests {
   readonly write: { readonly fresh: readonly NewRow[]; readonly changed: readonly RowUpdate[] }
   /** `unwritten` are new entries that could not be written. */
   readonly find: { readonly query: HistoryQuery; readonly unwritten: readonly NewRow[] }
-  /** See `RecordFile`. */
+  /** The name to load. For `load` and `save`, see `RecordFile`. */
   readonly load: string
   readonly save: { readonly name: string; readonly text: string }
 }

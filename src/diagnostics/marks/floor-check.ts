@@ -9,9 +9,10 @@ interface Dependencies {
 }
 
 /**
- * Returns a function that drops the refusals of the issue floor in scopes that have a mark now. Only the store knows
- * that, because any replica may have created the mark. A slow store gets one read at a time, and the check goes on
- * after the function has resolved.
+ * Returns a function that forgets the issue floor's refusals in scopes that have since got a mark.
+ * It asks the store, because any replica may have created the mark. It reads one scope at a time,
+ * in case the store is slow. After `withinMs` it resolves, and the check continues in the
+ * background.
  */
 export function createFloorCheck({ recorder, store, clock }: Dependencies) {
   let checking: Promise<void> | undefined

@@ -1,4 +1,7 @@
-/** Notices that an SQLite store has another sealing key than at the last start. No token of the earlier key can pass. */
+/**
+ * Detects that the sealing key of an SQLite store has changed since the last start. Tokens that
+ * were sealed with the earlier key cannot pass.
+ */
 import { createHash, randomBytes } from 'node:crypto'
 import * as z from 'zod'
 import { NIGHTLY_MS } from '../../base/duration.ts'
@@ -10,9 +13,9 @@ import { SavedState } from './saved-state.ts'
 /** Times are ms since 1970. */
 const SEALING_KEY = z.object({
   digest: z.string(),
-  /** The last start on a restored store. */
+  /** When the proxy last started on a restored store. */
   since: z.int().min(0),
-  /** The last start with a new key. */
+  /** When the proxy last started with a new key. */
   changedAt: z.int().min(0).default(0),
 })
 
@@ -34,8 +37,9 @@ export class KeyChanges {
   }
 
   /**
-   * The tokens from before this time need no marks. After a restore, that holds at once. A store without marks has a
-   * new key too, but nobody has restored it, so its loss is reported for 26 hours.
+   * Tokens from before this time were sealed with another key, so they need no marks. After a
+   * restore, the time advances at once. An empty store also has a new key, but nobody restored it.
+   * So the time advances only after 26 hours, and the loss is reported until then.
    */
   get since(): number {
     if (this.#key === undefined) return 0

@@ -1,8 +1,9 @@
 /**
  * Compares the store with the history, which outlives a deleted, replaced or restored store.
  *
- * A loss is reported until every scope in the history is protected again: its mark has reached its highest token, or
- * a resume has put the floor above that token. A write in a new generation protects only its own scope.
+ * A loss is reported until every scope in the history is protected again: its mark has reached its
+ * highest token, or a resume has put the floor above that token. A write in a new generation
+ * protects only its own scope.
  */
 import type { PossibleLoss } from '../findings/evidence.ts'
 import type { Conditions } from '../../base/conditions.ts'
@@ -32,7 +33,7 @@ export interface LostMarksDependencies {
   readonly config: () => Config
 }
 
-/** An entry whose token was the mark. */
+/** A history entry whose token was the mark at the time. */
 interface Use extends Expected {
   readonly until: number
   readonly isGrant: boolean
@@ -43,10 +44,13 @@ interface Used extends Expected {
   readonly uses: readonly Use[]
 }
 
-/** Such an entry follows a change of the mark. */
+/** The events that record a change of the mark. */
 const OF_CHANGES = OF_MARKS.filter((event) => event !== 'write')
 
-/** With a shared store, each `status` reads this many marks. They are the last that this replica has set, which a restore loses first. */
+/**
+ * With a shared store, each `status` reads up to this many marks. It picks those that this replica
+ * has set last, because a restore loses the newest marks first.
+ */
 const SAMPLED_SCOPES = 20
 
 const LOST =
@@ -55,7 +59,10 @@ const POSSIBLY_LOST =
   'the history knows higher tokens than the store, and this replica cannot tell whether a reset on another machine explains that. If none does, marks were lost, so stale tokens can pass again'
 const RECOVERY = '"fencing-proxy status" has the steps that lock old owners out'
 
-/** Times are ms since 1970. One call at a time. The methods reject if the store or the history fails. */
+/**
+ * Times are ms since 1970. Calls must not overlap. The methods reject if the store or the history
+ * fails.
+ */
 export class LostMarksCheck {
   readonly #dependencies: LostMarksDependencies
   readonly #isShared: boolean
@@ -63,7 +70,7 @@ export class LostMarksCheck {
   readonly #resets: PossibleResets
   readonly #startedAt = Date.now()
   #isCompared = false
-  /** The scopes of a known loss, from the entries since that time. */
+  /** The scopes that a known loss affects, according to the history entries from `since` on. */
   #lost: { readonly since: number; readonly marks: LowMarks<Used> } | undefined
 
   /** `name` tells apart the proxies that share a data directory. */
@@ -78,7 +85,10 @@ export class LostMarksCheck {
     return this.#resets.unexplained
   }
 
-  /** The first call compares the store with the history of earlier runs. Later calls drop the scopes that are protected. */
+  /**
+   * The first call compares the store with the history of earlier runs. Later calls drop the scopes
+   * that are protected.
+   */
   async check(): Promise<void> {
     if (!this.#isCompared) {
       if (this.#isShared) await this.#resets.load()
@@ -90,7 +100,10 @@ export class LostMarksCheck {
     await this.#recheck()
   }
 
-  /** For a shared store, which other programs can change while the proxy runs. */
+  /**
+   * Compares the most recently changed marks with the history. Other programs can change a shared
+   * store while the proxy runs.
+   */
   async compareSample(): Promise<void> {
     if (!this.#isCompared) return
     await this.#compare({ events: OF_CHANGES, before: Date.now(), limit: SAMPLED_SCOPES })
@@ -101,7 +114,7 @@ export class LostMarksCheck {
     this.#resets.stop()
   }
 
-  /** A replica that starts meanwhile refuses writes, so the missing marks do no harm. */
+  /** A replica that starts during a migration refuses writes, so missing marks do no harm then. */
   async #isMigrating(): Promise<boolean> {
     if (!this.#isShared) return false
     const { sessions } = await (this.#dependencies.store as SharedStore).inspect()
@@ -176,8 +189,9 @@ export class LostMarksCheck {
 }
 
 /**
- * The highest token of each scope counts, because a lower one may have passed after a loss. A reset explains all before
- * it, so it is added to `judgedUntil`, for the older entries. `entries` are the newest first.
+ * Groups the entries by scope, each with its highest token. The newest token would not do, because
+ * a lower one may have passed after a loss. A reset explains all earlier tokens, so its time is
+ * added to `judgedUntil`, and older entries are skipped. `entries` must be sorted newest first.
  */
 function usedIn(entries: readonly HistoryEntry[], judgedUntil: Map<string, number>): Used[] {
   const uses: Use[] = []

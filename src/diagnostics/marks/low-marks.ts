@@ -1,4 +1,7 @@
-/** Marks that are lower than the history expects, so that old owners can write. For lost marks and renamed scopes. */
+/**
+ * Finds marks that are lower than the tokens in the history, and so let old owners write. The
+ * checks for lost marks and for renamed scopes both use this file.
+ */
 import type { Token } from '../../base/token.ts'
 import { impliedMark } from '../../core/store/maintenance.ts'
 import { batches } from '../../core/store/pages.ts'
@@ -11,7 +14,7 @@ export interface Expected {
   readonly token: Token
 }
 
-/** The token of such an entry was the mark at its time. */
+/** The events whose token was the scope's mark at the time. */
 export const OF_MARKS = [
   'takeover',
   'lease_granted',
@@ -21,18 +24,21 @@ export const OF_MARKS = [
 ] as const
 
 /**
- * How many scopes are compared at a time. A start compares only the most recently used, because a loss shows there first.
- * After a loss, the older ones follow when these are protected.
+ * How many scopes are compared at a time. A start compares only the most recently used, because a
+ * loss shows there first. After a loss, older scopes are compared once these are protected again.
  */
 export const COMPARED_SCOPES = 200
 
 /** How many entries are read at a time. */
 export const HISTORY_PAGE = 1_000
 
-/** A shared store queues its reads, and each has a timeout. */
+/** Limits concurrent reads, because a shared store queues them, and each has a timeout. */
 const READS_AT_ONCE = 20
 
-/** Those of `expected` whose scope admits a lower token, each with its stored mark. Rejects with a `StoreError`. */
+/**
+ * Returns the items whose scope would admit a token below the expected one, each with its stored
+ * mark. Rejects with a `StoreError`.
+ */
 export async function findTooLow<T extends Expected>(
   store: Store,
   expected: readonly T[],
@@ -56,20 +62,23 @@ interface Search<T> {
   readonly history: History
   readonly query: Required<Pick<HistoryQuery, 'events' | 'since'>>
   readonly maxEntries: number
-  /** What a page of the history expects. Gets each page once, the newest first. Pages overlap a little. */
+  /**
+   * Derives the expected marks from a page of the history. It is called once for each page, newest
+   * first. Pages overlap a little.
+   */
   readonly expect: (entries: readonly HistoryEntry[]) => readonly T[]
-  /** Keeps those in which an old owner would still pass. */
+  /** Keeps the items in whose scope an old owner's token would still pass. */
   readonly keepLow: (expected: readonly T[]) => Promise<readonly T[]>
 }
 
 /**
- * The scopes of one finding. A recheck must be cheap, so only the most recently used are listed. When all of them are
- * protected, the search goes further back in the history.
+ * Lists the unprotected scopes of one finding. A recheck must be cheap, so only the most recently
+ * used are listed. When all of them are protected, the search goes further back in the history.
  */
 export class LowMarks<T> {
   readonly #search: Search<T>
   #listed: readonly T[] = []
-  /** The rest of the last page. */
+  /** The items of the last page that have not been listed yet. */
   #unlisted: T[] = []
   #before = Number.MAX_SAFE_INTEGER
   #entriesLeft: number
@@ -79,7 +88,10 @@ export class LowMarks<T> {
     this.#entriesLeft = search.maxEntries
   }
 
-  /** Empty only if all scopes are protected. If the store or the history fails, it rejects and can be repeated. */
+  /**
+   * Returns the listed scopes that are still unprotected. The result is empty only if the search
+   * finds no more. Rejects if the store or the history fails, and can then be called again.
+   */
   async recheck(): Promise<readonly T[]> {
     for (;;) {
       this.#listed = await this.#search.keepLow(this.#listed)

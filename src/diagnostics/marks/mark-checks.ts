@@ -1,4 +1,7 @@
-/** Runs the checks for what can lose marks in silence: at the start, after a reload, and when `status` or a scrape asks. */
+/**
+ * Runs the checks for lost marks and renamed scopes, both of which could otherwise go unnoticed.
+ * They run at the start, after a reload, and for `status` or a metrics scrape.
+ */
 import type { PossibleLoss } from '../findings/evidence.ts'
 import { ignoreStoreError } from '../../core/store/store.ts'
 import { HistoryError } from '../history/history.ts'
@@ -7,7 +10,10 @@ import { RenameCheck, type RenameDependencies } from './renamed-scopes.ts'
 
 export type MarkCheckDependencies = LostMarksDependencies & RenameDependencies
 
-/** No method rejects for a store or history that fails. That is reported elsewhere, and the next call tries again. */
+/**
+ * No method rejects if the store or the history fails. Such failures are reported elsewhere, and
+ * the next call tries again.
+ */
 export class MarkChecks {
   readonly #lost: LostMarksCheck
   readonly #renamed: RenameCheck
@@ -34,7 +40,8 @@ export class MarkChecks {
   start(): Promise<void> {
     this.#isRunning = true
     const checked = this.check()
-    // A shared store may not respond yet. A known loss is reported already, and its check can read the whole history.
+    // Does not wait for the check in two cases. A shared store may not respond yet. And a known
+    // loss is already reported, while checking it can read the whole history.
     const isLossKnown = this.#recorder.lostMarks !== undefined
     return this.#isShared || isLossKnown ? Promise.resolve() : checked
   }
@@ -46,13 +53,19 @@ export class MarkChecks {
     this.#renamed.stop()
   }
 
-  /** After its first success, it reads nothing unless the settings are new, or a finding may have ended. */
+  /**
+   * Runs both checks. Once they have succeeded, they read nothing unless the settings are new, or a
+   * finding may have ended.
+   */
   check(): Promise<void> {
     void this.#inTurn(() => this.#lost.check())
     return this.#inTurn(() => this.#renamed.check())
   }
 
-  /** Looks for marks that were deleted or lowered in a shared store. That reads the history, so only `status` asks for it. */
+  /**
+   * Looks for marks that were deleted or lowered in a shared store. That reads the history, so only
+   * `status` asks for it.
+   */
   async sample(): Promise<void> {
     if (!this.#isShared) return
     this.#sampling ??= this.#inTurn(() => this.#lost.compareSample()).then(

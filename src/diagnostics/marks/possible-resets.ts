@@ -1,6 +1,7 @@
 /**
- * Low marks in a shared store that a reset may have caused. Only the history of the machine on which `reset` ran has
- * its entry. The store shows a reset too, but only until the next takeover, so each replica remembers what it has seen.
+ * Tracks low marks in a shared store that a `reset` may have caused. A reset appears only in the
+ * history of the machine on which it ran. The store also shows a reset, but only until the next
+ * takeover, so each replica remembers what it has seen there.
  */
 import * as z from 'zod'
 import type { PossibleLoss } from '../findings/evidence.ts'
@@ -12,7 +13,7 @@ import type { History } from '../history/history.ts'
 import { findTooLow, type Expected } from './low-marks.ts'
 import { SavedState } from './saved-state.ts'
 
-/** What the history has about a scope, above its stored mark. */
+/** A scope whose stored mark is missing, or lower than a token in the history. */
 export interface LowMark extends Expected {
   readonly stored: MarkRow | undefined
   /** When a higher token was last the mark, in ms since 1970. */
@@ -36,7 +37,10 @@ const LOWERED = z.array(
 
 type Lowered = z.infer<typeof LOWERED>
 
-/** A reset renews the time of a mark, and never goes below a lease. It deletes no mark, but a later prune can. */
+/**
+ * Whether a reset could explain the low mark. A reset updates the mark's time, and never lowers the
+ * mark below a lease's token. It deletes no mark, but a later prune can.
+ */
 export function mayBeReset({ stored, usedAt, isBelowGrant }: LowMark, isPruned: boolean): boolean {
   if (isBelowGrant) return false
   return stored === undefined ? isPruned : stored.raisedAt > usedAt
@@ -56,17 +60,22 @@ export class PossibleResets {
     this.#lowered = (await this.#saved.load()) ?? []
   }
 
-  /** Those that were noticed within 26 hours, and for which the store has shown no reset. */
+  /**
+   * The low marks that were noticed in the last 26 hours, and for which the store showed no reset.
+   */
   get unexplained(): PossibleLoss[] {
     return this.#lowered.filter(({ isReset, at }) => !isReset && Date.now() - at < NIGHTLY_MS)
   }
 
-  /** By scope: the entries until this time have been judged, and count no more. */
+  /**
+   * By scope: the time up to which its history entries have been evaluated. Later comparisons skip
+   * those entries.
+   */
   judgedUntil(): Map<string, number> {
     return new Map(this.#lowered.map(({ scope, usedAt }) => [scope, usedAt]))
   }
 
-  /** Returns those for which the store shows no reset. */
+  /** Remembers the low marks, and returns those for which the store shows no reset. */
   add(low: readonly LowMark[], at: number): PossibleLoss[] {
     const added = low.map(({ scope, token, usedAt, stored }) => {
       return { scope, token: formatToken(token), usedAt, at, isReset: isByHand(stored?.raisedBy) }
@@ -75,7 +84,9 @@ export class PossibleResets {
     return added.filter(({ isReset }) => !isReset)
   }
 
-  /** Drops the scopes that are protected again, and those whose entries the history no longer keeps. */
+  /**
+   * Forgets the unexplained marks that are high enough again, and all that are older than `keepMs`.
+   */
   async recheck(store: Store, keepMs: number): Promise<void> {
     const expected = this.unexplained.flatMap((loss) => {
       const token = parseToken(loss.token)
@@ -91,7 +102,9 @@ export class PossibleResets {
     this.#saved.keep()
   }
 
-  /** `lowered` has only more items, or only fewer. */
+  /**
+   * A call either adds or removes items, never both, so the lengths show whether anything changed.
+   */
   #replace(lowered: Lowered): void {
     if (lowered.length !== this.#lowered.length) this.#saved.save((this.#lowered = lowered))
   }

@@ -1,8 +1,10 @@
 /**
- * Notices that a restart or a reload has renamed scopes. Marks belong to names, so old owners can then write again.
+ * Notices that a restart or a reload has renamed scopes. Marks belong to names, so old owners can
+ * then write again.
  *
- * When the routes have changed, the fenced writes in the history are routed again. A write is affected if it now has
- * another scope, whose mark is below its token. So a new route, or any change that keeps the names, raises nothing.
+ * When the routes have changed, the fenced writes in the history are routed again. A write is
+ * affected if it now has another scope, whose mark is below its token. So a change that keeps the
+ * names, such as a new route, is not reported.
  */
 import * as z from 'zod'
 import { ALREADY_LOGGED, type Conditions } from '../../base/conditions.ts'
@@ -41,10 +43,16 @@ const NAMING = z.object({
   /** See `namingOf`. */
   names: z.record(z.string(), z.string()),
   tokenHeader: z.string(),
-  /** Earlier writes do not count: their token header is no longer read, or their rename has been reported. */
+  /**
+   * Writes before this time are ignored, because their token header is no longer read, or because
+   * their rename has been reported.
+   */
   since: z.int().min(0),
   observing: z.array(z.string()),
-  /** By route: its writes until this time were only observed, so no fence was lost. */
+  /**
+   * By route: until when it was in observe mode. Its earlier writes were not fenced, so renaming
+   * their scopes loses no protection.
+   */
   observedUntil: z.record(z.string(), z.number()),
   /** When the last rename was noticed. */
   renamedAt: z.int().min(0),
@@ -59,8 +67,8 @@ interface Affected extends Rename {
 }
 
 /**
- * How many of the newest writes are routed again, which takes time on the event loop. A rename of scopes that only older
- * writes have used is not reported.
+ * How many of the newest history entries are routed again. That takes time on the event loop. A
+ * rename is not reported if only older writes have used the scope.
  */
 const COMPARED_WRITES = 10_000
 
@@ -82,7 +90,10 @@ export class RenameCheck {
     this.#atStart = dependencies.settings().config
   }
 
-  /** Raises, updates or clears the condition. Without new settings or a rename, it reads nothing. One call at a time. */
+  /**
+   * Raises, updates or clears the condition `scopesRenamed`. Reads nothing unless the settings are
+   * new or a rename is being reported. Calls must not overlap.
+   */
   async check(): Promise<void> {
     const snapshot = this.#dependencies.settings()
     const wasRaised = this.#affected.length > 0
@@ -125,12 +136,13 @@ export class RenameCheck {
     })
   }
 
-  /** Those in which an old owner would still pass. */
+  /** Keeps the renames after which an old owner's token would still pass. */
   async #stillOpen(affected: readonly Affected[]): Promise<Affected[]> {
     const { store } = this.#dependencies
     const capped = await Promise.all(
       affected.map(async (one) => {
-        // A prune may have replaced the old mark with a floor for all scopes, or a reset may have lowered it.
+        // A prune may have replaced the old mark with a floor for all scopes, or a reset may have
+        // lowered it.
         const old = (await store.read(one.from))?.mark
         if (old === undefined) return []
         return { ...one, token: old < one.token ? old : one.token }
@@ -142,7 +154,10 @@ export class RenameCheck {
     return [...(await findTooLow(store, named)), ...(await this.#stillOpenInRoute(unnamed))]
   }
 
-  /** If the new name is unknown, any later mark of the route stands for it. So does the floor of a resume. */
+  /**
+   * Like `#stillOpen`, for renames whose new scope is unknown. In place of that scope's mark, it
+   * uses the route's highest mark since the rename, or the floor of a resume if that is higher.
+   */
   async #stillOpenInRoute(affected: readonly Affected[]): Promise<Affected[]> {
     if (affected.length === 0) return []
     const { store, history, settings } = this.#dependencies
@@ -191,7 +206,7 @@ export class RenameCheck {
   }
 }
 
-/** The newest write of each rename. */
+/** Finds the renames that affect these entries, each with the token of its newest write. */
 function findRenamed(
   entries: readonly HistoryEntry[],
   { routes }: Snapshot,
@@ -203,7 +218,7 @@ function findRenamed(
     const { route = '', scope: from, method, path } = entry
     const [token, until] = [parseToken(entry.token ?? ''), Date.parse(entry.until)]
     if (from === undefined || method === undefined || path === undefined) continue
-    // The history has cut such a path.
+    // Skips paths that the history has truncated, or in which it has masked a lease id.
     if (path.length >= MAX_SENDER || path.includes('…')) continue
     if (token === undefined || until <= (observedUntil[route] ?? 0)) continue
     const rename = findRename(routes, scopes, { method, path, scope: from })
@@ -221,7 +236,8 @@ function nextNaming(
   const tokenHeader = config.token.header.toLowerCase()
   const observing = config.routes.flatMap(({ path, mode }) => (mode === 'observe' ? path : []))
   const current = { names: announced.names, tokenHeader, observing }
-  // It is unknown which of the writes of an earlier release were only observed, so only the recent ones count.
+  // Earlier releases did not save which routes were in observe mode, so only their recent writes
+  // are compared.
   if (before === undefined)
     return {
       ...current,

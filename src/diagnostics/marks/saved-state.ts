@@ -1,7 +1,10 @@
 import type { ZodType } from 'zod'
 import { HistoryError, type History } from '../history/history.ts'
 
-/** A small JSON value that a run leaves in `history.db` for the next. Releases that do not know its name ignore it. */
+/**
+ * A small JSON value that is kept in `history.db` across restarts. Releases that do not know its
+ * name ignore it.
+ */
 export class SavedState<T extends object> {
   readonly #history: History
   readonly #name: string
@@ -14,7 +17,7 @@ export class SavedState<T extends object> {
     this.#schema = schema
   }
 
-  /** Undefined if there is none, or it is damaged. Rejects with a `HistoryError`. */
+  /** Undefined if no value was saved, or if it is damaged. Rejects with a `HistoryError`. */
   async load(): Promise<T | undefined> {
     if (this.#value !== undefined) return this.#value
     const text = await this.#history.records?.load(this.#name)
@@ -25,7 +28,7 @@ export class SavedState<T extends object> {
     }
   }
 
-  /** Nothing waits for it. The history warns if it cannot be written. */
+  /** Saves the value in the background. The history warns the operator if it cannot write. */
   save(value: T): void {
     this.#value = value
     this.#history.records?.save(this.#name, JSON.stringify(value)).catch((error: unknown) => {
@@ -33,7 +36,7 @@ export class SavedState<T extends object> {
     })
   }
 
-  /** Saves it again, because the file may have failed, or been replaced since. */
+  /** Saves the value again, because the last save may have failed, or the file been replaced. */
   keep(): void {
     if (this.#value !== undefined) this.save(this.#value)
   }

@@ -31,7 +31,7 @@ export function adapt(records: Evidence, earlier: Earlier, settings: RecordSetti
     const ofNames = record.isPass
       ? []
       : (records.recentNames ?? []).filter(({ route }) => route === record.route)
-    // Of the settings, the records of 0.3.0 have only the upstream and the mode.
+    // The records of 0.3.0 have no digest, so only the upstream and the mode can be compared.
     if (hasNewUpstream || mode !== record.mode || digest !== (record.digest ?? digest)) {
       record.recent = createRecentWrites()
       record.refusals = undefined
@@ -55,16 +55,17 @@ function isForbidden({ result }: RecentWrite): boolean {
 }
 
 /**
- * Forgets the writes of a group whose example the new routes treat differently. Its count may
- * include writes that an earlier reload has forgotten. So the last write of each `unchanged` group
- * is kept, or it could be forgotten in their place.
+ * Forgets the recent writes of a group whose example the new routes treat differently. The group's
+ * count may include writes that an earlier reload has already forgotten, and writes of other groups
+ * could be forgotten in their place. So the last write of each `unchanged` group is kept.
  */
 export function forgetGroup(
   record: RouteRecord,
   group: RefusalGroup,
   unchanged: readonly RefusalGroup[] = [],
 ): void {
-  // Without a route, only writes with a token count. Those that were forwarded have the API's result.
+  // Without a route, only writes with a token are among the recent writes. Their results are not
+  // compared, because a forwarded write has the API's result.
   const matches = ({ example, reason }: RefusalGroup, result: string) =>
     record.route === NO_ROUTE ? example.hasToken : result === reason
   const kept = new Set(
@@ -80,8 +81,9 @@ export function forgetGroup(
 }
 
 /**
- * Call it after `forgetGroup` on the record of the writes without a route. That leaves the right number of writes, but
- * it cannot tell whose they are. They are among those that may still have no route, so they are not later than those.
+ * Backdates the recent writes without a route. Call it after `forgetGroup`, which leaves the right
+ * number of writes, but cannot tell to which group each belongs. The remaining writes belong to
+ * groups that may still have no route, so none can be later than those groups.
  */
 export function backdateUnrouted(record: RouteRecord, groups: readonly RefusalGroup[]): void {
   const listed = groups.filter(

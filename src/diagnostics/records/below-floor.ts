@@ -4,10 +4,13 @@ import { ownCopy } from '../../base/text.ts'
 import { formatToken } from '../../base/token.ts'
 import type { FloorRefusal } from './types.ts'
 
-/** Further scopes displace the one whose last refusal is the oldest. */
+/** Beyond this limit, a new scope displaces the scope whose last refusal is the oldest. */
 export const MAX_FLOOR_REFUSALS = 100
 
-/** The scopes in which the issue floor has refused a write, or would have, and that are not known to have a mark since. */
+/**
+ * Tracks the scopes in which the issue floor has refused a write, or would have. A scope is removed
+ * once it is known to have a mark.
+ */
 export class FloorRefusals {
   /** By scope. The oldest comes first. */
   readonly #refusals = new Map<string, FloorRefusal>()
@@ -24,12 +27,15 @@ export class FloorRefusals {
     }
   }
 
-  /** The scope has a mark, so the floor does not count there any more. */
+  /** Call it when the scope has a mark, because the floor then no longer applies there. */
   delete(scope: string): void {
     this.#refusals.delete(scope)
   }
 
-  /** Undefined if there are none. Also drops those that are too old for a finding, or older than `keepMs`. */
+  /**
+   * Undefined if there are none. Also drops the refusals that are too old for a finding, or older
+   * than `keepMs`.
+   */
   read(now: number, keepMs: number): FloorRefusal[] | undefined {
     for (const [scope, { at }] of this.#refusals) {
       if (now - at > Math.min(keepMs, NIGHTLY_MS)) this.#refusals.delete(scope)
@@ -37,7 +43,7 @@ export class FloorRefusals {
     return this.#refusals.size === 0 ? undefined : [...this.#refusals.values()]
   }
 
-  /** Adds those of an earlier run. This one may have seen writes already. */
+  /** Adds the refusals of an earlier run. The current run may have seen writes already. */
   restore(earlier: readonly FloorRefusal[]): void {
     for (const refusal of [...earlier, ...this.#refusals.values()]) this.#add(refusal)
   }

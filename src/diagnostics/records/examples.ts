@@ -36,7 +36,7 @@ export class Examples<Write extends RecordedWrite> {
     this.#describe = describe
   }
 
-  /** Its texts are slices of the request. Call `withOwnTexts` before keeping it. */
+  /** The example's strings are slices of the request. Call `withOwnTexts` before keeping it. */
   of(write: Write, { tokenHeader }: RecordSettings, refusedName?: string): Example {
     const { method, path, client, remote, proxy } = this.#describe(write)
     const [userAgent] = write.headers.all('user-agent')
@@ -52,7 +52,10 @@ export class Examples<Write extends RecordedWrite> {
     }
   }
 
-  /** For a record of times. It can be kept. */
+  /**
+   * An example for the records of `TimeRecorder`. It includes the path of `Destination`, and is
+   * safe to keep.
+   */
   timed(write: Write, settings: RecordSettings): Example {
     const example = withOwnTexts(this.of(write, settings))
     const [destination] = write.headers.all('destination')
@@ -66,7 +69,7 @@ export function withOwnTexts(example: Example): Example {
   return { ...example, path: shorten(path), ...(userAgent && { userAgent: ownCopy(userAgent) }) }
 }
 
-/** A name that was not allowed can be any text. One that is cut says so. */
+/** Truncates a refused name, which can be any text. A truncated name ends with `…`. */
 export function boundedName(name: string): string {
   return ownCopy(name.length > MAX_REFUSED_NAME ? `${name.slice(0, MAX_REFUSED_NAME)}…` : name)
 }

@@ -1,15 +1,21 @@
 import { ownCopy } from '../../base/text.ts'
 import type { InvalidGroup, InvalidRecord, InvalidRequest } from './types.ts'
 
-/** For requests with a token, and as many for those without. So a scanner cannot displace a worker. */
+/**
+ * This limit applies separately to requests with a token and to those without. So a scanner cannot
+ * displace a worker.
+ */
 export const MAX_INVALID_GROUPS = 20
 
-/** So one sender cannot use all of them. */
+/** Keeps one sender from using all groups. */
 export const MAX_OF_SENDER = 5
 
 const MAX_REASON = 200
 
-/** The requests that were refused before they had a route. All are counted, and the recent ones are listed. */
+/**
+ * Counts invalid requests, and lists the recent ones in groups. These are requests that were
+ * refused before they had a route, and invalid or forbidden lease requests.
+ */
 export class InvalidRequests {
   readonly #groups = new Map<string, InvalidGroup>()
   #total: Omit<InvalidRecord, 'groups'> | undefined
@@ -20,7 +26,9 @@ export class InvalidRequests {
     this.#list({ ...request, reason: request.reason.slice(0, MAX_REASON), count: 1, until: now })
   }
 
-  /** Undefined if there was none. Also drops the groups that have had no request since `keptSince`. */
+  /**
+   * Undefined if there was none. Also drops the groups that have had no request since `keptSince`.
+   */
   read(keptSince: number): InvalidRecord | undefined {
     this.#expire(keptSince)
     const groups = [...this.#groups.values()].map((group) => ({ ...group }))

@@ -8,7 +8,7 @@ const SAVE_EVERY_MS = 1_000
 /** Large records are stored less often, so that storing them stays cheap. */
 const BYTES_PER_MS = 50
 
-/** Details expire also while no write comes. */
+/** The records are read this often even without changes, so that old details expire. */
 const READ_EVERY_MS = 60_000
 
 const DAMAGED =
@@ -16,7 +16,7 @@ const DAMAGED =
 
 type Kept = Pick<Recorder, 'hasChanged' | 'read' | 'restore'>
 
-/** Keeps the records across restarts. Nothing waits for it: if the disk fails, they stay in memory. */
+/** Saves and restores the records in the background. If the disk fails, they stay in memory. */
 export class RecordKeeper {
   readonly #recorder: Kept
   readonly #file: RecordFile
@@ -27,7 +27,7 @@ export class RecordKeeper {
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
   #readAt = 0
-  /** What the file has. */
+  /** The text that was last saved. */
   #saved: string | undefined
 
   /** `name` tells apart the proxies that share a data directory. */
@@ -93,7 +93,7 @@ export class RecordKeeper {
       await this.#file.save(this.#name, text)
       this.#saved = text
     } catch (error) {
-      // The history has warned.
+      // The history warns the operator about failures.
       if (!(error instanceof HistoryError)) throw error
       this.#recorder.hasChanged = true
     }

@@ -1,4 +1,6 @@
-/** When each key was last seen. Keeps the `limit` newest keys, and any others that are still needed. */
+/**
+ * When each key was last seen. Keeps the `limit` newest keys, and any others that are still needed.
+ */
 export class LastSeen<Key> {
   readonly #limit: number
   readonly #needed: () => Iterable<Key>

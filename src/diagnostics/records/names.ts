@@ -5,26 +5,33 @@ import { ownCopy } from '../../base/text.ts'
 import { readablePath } from '../../http/target.ts'
 import { LISTED_MS, type Change, type Conflict, type NameRecord, type NameUse } from './types.ts'
 
-/** A pattern allows any number of names. The writes under further ones are only counted, so their failures can go unseen. */
+/**
+ * How many names are tracked, because a pattern allows any number. Writes under further names are
+ * only counted, so their failures can go unnoticed.
+ */
 export const MAX_NAMES = 100
 
 /** When the sample has this many URLs, half of them are dropped. */
 export const MAX_URLS = 4_000
 
-/** How many of them are stored, and sent to other replicas. */
+/** How many URLs of the sample are stored, and sent to other replicas. */
 export const STORED_URLS = 500
 
-/** Only the newest are kept. A few examples show which names to merge. */
+/** Only the newest conflicts are kept. A few examples show which names to merge. */
 export const MAX_CONFLICTS = 20
 
 const MAX_PATH = 200
 
-/** One name always fits. A write whose names are longer in total is left out of the sample. */
+/**
+ * A write is left out of the sample if its names are longer than this in total. A single name
+ * always fits.
+ */
 const MAX_NAMES_LENGTH = 1_024
 
 /**
- * The names that writes have declared, and a sample of the URLs that they have changed. Each change is compared with
- * the sample. The history cannot do this, because it keeps only one path of a job for each minute.
+ * Tracks the names that writes have declared, and a sample of the URLs that they have changed. Each
+ * change is compared with the sample, to find URLs that are changed under different names. The
+ * history cannot serve for this, because it keeps only one path of a job for each minute.
  */
 export class DeclaredNames {
   readonly #uses = new Map<string, NameUse>()
@@ -44,7 +51,7 @@ export class DeclaredNames {
     return this.#uses.has(name)
   }
 
-  /** A write with these names has changed `target`. */
+  /** Records that a write with these names has changed `target`, and notes any conflict. */
   compare(method: string, target: string, names: readonly string[], at: number): void {
     const url = urlOf(target)
     const last = this.#changes.get(url)
@@ -52,7 +59,7 @@ export class DeclaredNames {
       last.at = at
       return
     }
-    // A POST may only read, so it must not hide a certain change.
+    // A POST might only read, so it must not replace a change by another method.
     if (method === 'POST' && last !== undefined && last.method !== 'POST') return
     if (names.join('').length > MAX_NAMES_LENGTH) {
       this.#changes.delete(url)
@@ -63,7 +70,10 @@ export class DeclaredNames {
     this.#addChange(change)
   }
 
-  /** Undefined if no name was declared. Also drops the names that are no longer in use, and all older than `keepMs`. */
+  /**
+   * Undefined if no name was declared. Also drops the names that are no longer in use, and the
+   * details that are older than `keepMs`.
+   */
   read(now: number, keepMs: number): NameRecord | undefined {
     for (const [url, { at }] of this.#changes) if (now - at > keepMs) this.#changes.delete(url)
     for (const [key, [{ at }]] of this.#conflicts)
@@ -84,7 +94,7 @@ export class DeclaredNames {
     }
   }
 
-  /** Adds the record of an earlier run. This one may have seen writes already. */
+  /** Adds the record of an earlier run. The current run may have seen writes already. */
   restore({ uses, changes, conflicts }: NameRecord): void {
     for (const { name, writes, until } of uses) this.count(name, writes, until)
     for (const conflict of [...conflicts, ...this.#conflicts.values()]) this.#addConflict(conflict)
@@ -121,9 +131,13 @@ export class DeclaredNames {
   }
 }
 
-/** Whether two changes of one URL had no name in common. After a longer pause, the URL may have a new owner. */
+/**
+ * Whether two changes of one URL had no name in common. Changes that are 26 hours or more apart do
+ * not conflict, because the URL may have a new owner.
+ */
 export function areInConflict(earlier: Change, later: Change): boolean {
-  // Many jobs may POST to one collection. Only a DELETE suggests that the POST has created what its URL names.
+  // Many jobs may POST to one collection. Only a later DELETE suggests that the POST has created
+  // the resource at its URL.
   if (later.method === 'POST' || (earlier.method === 'POST' && later.method !== 'DELETE'))
     return false
   return (
@@ -131,18 +145,24 @@ export function areInConflict(earlier: Change, later: Change): boolean {
   )
 }
 
-/** The same for all conflicts between the same names, in either order. */
+/** A key that is equal for all conflicts between the same names, in either order. */
 export function pairOf(conflict: Conflict): string {
   return JSON.stringify(conflict.map(({ names }) => names.toSorted().join('\n')).sort())
 }
 
-/** The query may select the resource, but may also be secret. So only a digest tells such targets apart. */
+/**
+ * Replaces the query with a digest of the target. The query may select the resource, but may also
+ * be secret.
+ */
 function urlOf(target: string): string {
   const path = readablePath(target).slice(0, MAX_PATH)
   return path === target ? target : `${path}?${hash('sha256', target, 'base64url').slice(0, 11)}`
 }
 
-/** The names take turns, each with its newest changes. So a busy job cannot displace the URLs of a quiet one. */
+/**
+ * Selects the newest changes of each name, round-robin. So a busy job cannot displace the URLs of a
+ * quiet one.
+ */
 function selectChanges(changes: Iterable<Change>, limit: number): Change[] {
   const newestFirst = [...changes].sort((a, b) => b.at - a.at)
   return roundRobin(newestFirst, ({ names }) => names[0]).slice(0, limit)

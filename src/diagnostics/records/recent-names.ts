@@ -1,6 +1,7 @@
 /**
- * Keeps the recent writes of each declared name. One route may serve many jobs, so its own recent writes can hide one
- * that always fails. A write that works adds only its time. Stale writes are in the route's list, with their scope.
+ * Keeps the recent writes of each declared name. One route may serve many jobs, so the route's
+ * recent writes can hide a job that always fails. For a successful write, only the time is kept.
+ * Stale writes are in the route's list, with their scope.
  */
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { ownCopy } from '../../base/text.ts'
@@ -34,12 +35,12 @@ export class RecentNames {
     if (length % COMPACT_EVERY === 0) compact(writes)
   }
 
-  /** The items themselves, so that a reload can change them. */
+  /** Returns the items, not copies, so that a reload can change them. */
   all(): NameWrites[] {
     return [...this.#byName.values()].flat()
   }
 
-  /** Also drops the names that are no longer in use, and all older than `keepMs`. */
+  /** Returns copies. Also drops the names that are no longer in use, or idle for `keepMs`. */
   read(now: number, keepMs: number): NameWrites[] {
     const idleMs = Math.min(keepMs, this.#byName.size >= MAX_NAMES ? NIGHTLY_MS : LISTED_MS)
     for (const [name, ofName] of this.#byName) {
@@ -52,7 +53,7 @@ export class RecentNames {
     return structuredClone(all)
   }
 
-  /** Adds the record of an earlier run. This one may have seen writes already. */
+  /** Adds the record of an earlier run. The current run may have seen writes already. */
   restore(earlier: readonly NameWrites[]): void {
     for (const { name, route, until, workedAt, failed } of earlier) {
       const writes = this.#writesOf(name, route)
@@ -63,7 +64,10 @@ export class RecentNames {
     }
   }
 
-  /** Undefined without room. Anybody can send names that the fence refuses, so those in use have room of their own. */
+  /**
+   * Finds or creates the item. Undefined if there is no room for the name. Anybody can send names
+   * that the fence refuses, so extra room is reserved for the names in use.
+   */
   #writesOf(name: string, route: string): NameWrites | undefined {
     const ofName = this.#byName.get(name)
     const known = ofName?.find((writes) => writes.route === route)
@@ -77,7 +81,10 @@ export class RecentNames {
   }
 }
 
-/** Before the last `RECENT_WRITES` of each list, only the failures since the last success matter. */
+/**
+ * Keeps the last `RECENT_WRITES` of each list. Of the writes before those, only the failures since
+ * the last success matter.
+ */
 function compact(writes: NameWrites): void {
   const { workedAt, failed } = writes
   const lastWorkedAt = workedAt.at(-1) ?? 0

@@ -1,9 +1,10 @@
 /**
- * Keeps the recent writes of each route, which show whether it works.
+ * Keeps the recent writes of each route, which show whether the route works.
  *
- * Whether a stale or a tokenless write counts against its route depends on other writes, which may come later, or to
- * another replica. So these have lists of their own, and `src/diagnostics/findings/counted-writes.ts` decides. Scopes, tokens,
- * senders and paths are only compared, so they are kept as hashes.
+ * Stale and tokenless writes have lists of their own. Whether they count against their route
+ * depends on other writes, which may arrive later or at another replica, so
+ * `src/diagnostics/findings/counted-writes.ts` decides that. Scopes, tokens, senders and paths are
+ * only compared, so they are kept as hashes.
  */
 import type { Token } from '../../base/token.ts'
 import { failureOf, type Unenforced, type WriteEvent } from '../../core/proxy/write-event.ts'
@@ -28,10 +29,15 @@ const MAX_MERGED = 200
 /** A list is compacted when it reaches this length. */
 const MAX_LENGTH = 300
 
-/** For the scopes whose owners have written, and for the senders and paths that have come with a token. */
+/**
+ * The limit of `#owners` (scopes whose owners have written) and of `#withToken` (senders and paths
+ * that were seen with a token).
+ */
 const MAX_HASHES = 300
 
-/** Finding a sender costs more than recording a write. */
+/**
+ * Limits how many senders `#noteToken` identifies, because that costs more than recording a write.
+ */
 const SENDERS_PER_SECOND = 50
 
 /** What the lists need to know of a request. */
@@ -53,7 +59,9 @@ export class RecentRecorder<Write extends Request> {
     )
   }
 
-  /** `catchAll` has the routes that cover every path, and so also get the writes of scanners. */
+  /**
+   * `catchAll` lists the routes that cover every path, and so also receive the writes of scanners.
+   */
   add(
     record: RouteRecord,
     write: Write,
@@ -96,7 +104,10 @@ export class RecentRecorder<Write extends Request> {
     for (const [key, at] of withToken) this.#withToken.add(key, at)
   }
 
-  /** The key is a 32-bit integer, because a string would cost more than all the rest of a write's record. */
+  /**
+   * Merges by a 32-bit integer key, because a string key would cost more than all the other work of
+   * recording a write.
+   */
   #compactStale(writes: StaleWrite[]): StaleWrite[] {
     return compact(writes, ({ result, scope, until, isFarBelow }) => {
       const isAfterOwner = until > this.#owners.get(scope)
@@ -114,7 +125,8 @@ export class RecentRecorder<Write extends Request> {
   #addTokenless(recent: RecentWrites, write: Write, result: string, at: number): void {
     const [sender, path] = [hashOf(this.#senderOf(write)), hashOfPath(write.target)]
     const one: TokenlessWrite = { result, count: 1, since: at, until: at, sender, path }
-    // A scanner cannot displace a write that is known to count.
+    // If the sender or the path was seen with a token, the write counts against the route. It goes
+    // into `counted`, where a scanner's writes cannot displace it.
     if (this.#withToken.get(sender) > 0 || this.#withToken.get(path) > 0)
       this.#addCounted(recent, result, at)
     else if (recent.tokenless.push(one) >= MAX_LENGTH)
@@ -140,7 +152,10 @@ export function createRecentWrites(): RecentWrites {
   return { counted: [], stale: [], tokenless: [] }
 }
 
-/** 0.3.0 keeps only its last success and the failures since. It takes any status below 500 for a success. */
+/**
+ * The recent writes of a route. For a record of version 0.3.0, they are derived from the last
+ * success and the failures since then. That version treats any status below 500 as a success.
+ */
 export function recentOf({ recent, lastSuccessAt, refusals, failures }: RouteRecord): RecentWrites {
   if (recent !== undefined) return recent
   const success = { reason: WORKED, count: 1, since: lastSuccessAt, until: lastSuccessAt }
@@ -150,7 +165,10 @@ export function recentOf({ recent, lastSuccessAt, refusals, failures }: RouteRec
   return { ...createRecentWrites(), counted: counted.sort((a, b) => a.until - b.until) }
 }
 
-/** See `RecentWrite`. Undefined if the write says nothing about its route, as when its client has given up. */
+/**
+ * The `result` of a `RecentWrite`. Undefined if the write does not show whether its route works,
+ * for example because its client gave up.
+ */
 export function recentResultOf(
   event: WriteEvent | Unenforced,
   hasToken: boolean,
@@ -201,7 +219,10 @@ function compactTokenless(writes: TokenlessWrite[]): TokenlessWrite[] {
   return compact(writes, ({ result, sender, path }) => `${result} ${sender} ${path}`)
 }
 
-/** Before the last `RECENT_WRITES`, only the last success and the failures after it matter. */
+/**
+ * Keeps the last `RECENT_WRITES`. Of the writes before those, only the last success and the
+ * failures after it matter.
+ */
 function withoutEarlySuccesses(writes: RecentWrite[]): RecentWrite[] {
   const last = writes.findLastIndex(
     ({ result }, i) => result === WORKED && i < writes.length - RECENT_WRITES,
@@ -209,7 +230,10 @@ function withoutEarlySuccesses(writes: RecentWrite[]): RecentWrite[] {
   return writes.slice(Math.max(0, last))
 }
 
-/** Adds each item to the newest one with its key, except for the last `RECENT_WRITES`. */
+/**
+ * Merges items that have the same key into the newest of them. The last `RECENT_WRITES` items stay
+ * as they are.
+ */
 function compact<T extends RecentWrite>(writes: T[], keyOf: (write: T) => string | number): T[] {
   const merged = new Map<string | number, T>()
   for (const write of writes.slice(0, -RECENT_WRITES).reverse()) {
@@ -223,7 +247,7 @@ function compact<T extends RecentWrite>(writes: T[], keyOf: (write: T) => string
   return [...merged.values()].reverse().concat(writes.slice(-RECENT_WRITES))
 }
 
-/** Without its query and its digits, so that paths that differ in a number are equal. */
+/** Hashes a path without its query and digits, so that paths that differ in a number are equal. */
 function hashOfPath(target: string): number {
   let hash = FNV_OFFSET
   for (let i = 0; i < target.length && target[i] !== '?'; i++) {

@@ -1,6 +1,7 @@
 /**
- * Classifies refusals again after a change of the settings. A write that had no route may have one now, and then still lack a
- * token. Its next run may be a day away, so its group says now what will happen to it. Pure.
+ * Classifies refusals again after a change of the settings. A write that had no route may have one
+ * now, and then still lack a token. Its job may not run again for a day, so the group is updated to
+ * predict what will happen then. Pure.
  */
 import type { SettleRule } from '../../base/settle.ts'
 import { hasUnlisted } from './refusal-table.ts'
@@ -9,11 +10,14 @@ import { OVERLAPPED, type Example, type Mode, type RouteKey, type RefusalGroup }
 /** What the records need to know of the settings. */
 export interface RecordSettings {
   readonly upstream: string
-  /** Of the upstream, the routes and the source of the tokens. When it changes, earlier successes prove nothing. */
+  /**
+   * A digest of the upstream, the routes and the source of the tokens. When it changes, earlier
+   * successes prove nothing.
+   */
   readonly digest: string
-  /** The same, without the other routes. */
+  /** Like `digest`, but leaves out the other routes. */
   digestOf(route: RouteKey): string
-  /** Of the settings `clients` and `leases`. */
+  /** Digests of the settings `clients` and `leases`. */
   readonly clientsDigest: string
   readonly leasesDigest: string
   /** The labels of the routes that cover every path. */
@@ -21,21 +25,21 @@ export interface RecordSettings {
   /** `history.keep`. No path, sender or name is kept for longer. */
   readonly keepMs: number
   readonly responseTimeoutMs: number
-  /** For writes without a route. */
+  /** The settle rule for writes without a route. */
   readonly settle: SettleRule
   /** In lower case. */
   readonly tokenHeader: string
   /** Undefined if there is no such route. */
   modeOf(route: RouteKey): Mode | undefined
-  /** Undefined for a read. */
+  /** Routes the example under these settings. Undefined for a read. */
   match(example: Example): RouteMatch | undefined
 }
 
-/** What the settings make of a write, as far as its method and path decide that. */
+/** How the settings treat a write, as far as its example shows. */
 export interface RouteMatch extends RouteKey {
-  /** Why it would be refused. */
+  /** Why the write would be refused. */
   readonly reason: string | undefined
-  /** The reasons for which a setting lets writes pass. */
+  /** The reasons for refusal that a `pass` setting overrides. */
   readonly passes: readonly string[]
 }
 
@@ -43,10 +47,13 @@ export function matchText(settings: RecordSettings, example: Example): string {
   return JSON.stringify(settings.match(example) ?? null)
 }
 
-/** These reasons lie in the route, so they say nothing about another one. */
+/** These reasons depend on the route, so they do not carry over to another route. */
 const OF_ROUTE: ReadonlySet<string> = new Set(['unmatched', 'ambiguous', 'unscoped', OVERLAPPED])
 
-/** Returns the same group, a changed one, or undefined if it says nothing about these settings. */
+/**
+ * Returns the group itself if the settings treat it as before, or else a changed copy. Returns
+ * undefined if the group does not show how these settings treat its writes.
+ */
 export function reclassify(
   group: RefusalGroup,
   settings: RecordSettings,
@@ -54,10 +61,10 @@ export function reclassify(
   const placement = matchText(settings, group.example)
   if (placement === group.placement) return settings.modeOf(group) === undefined ? undefined : group
   const match = settings.match(group.example)
-  // A refusal has happened for its recorded reason, and for no other.
+  // A write that was actually refused must not be listed under another reason.
   if (match === undefined || group.handling === 'refused') return undefined
   const isSameRoute = match.route === group.route && match.isPass === group.isPass
-  // The other writes of such a group are unknown, and may belong anywhere.
+  // The group's unlisted writes are unknown, and may belong to any route.
   if (hasUnlisted(group) && !isSameRoute) return undefined
   const reason = reasonAt(match, group, isSameRoute)
   if (reason === undefined) return undefined

@@ -52,15 +52,16 @@ import {
 const MAX_LEASE_SENDERS = 5
 
 /**
- * Keeps a bounded record of all writes. Unlike the history, it drops nothing in a flood. It draws no conclusion:
- * `src/diagnostics/findings/` does that.
+ * Keeps a bounded record of all writes. Unlike the history, it still counts each write for its
+ * route in a flood. It draws no conclusion: `src/diagnostics/findings/` does that.
  *
- * An ordinary enforced write only updates counters and times, and joins the recent writes of its route.
+ * An ordinary enforced write only updates counters and times, and is added to the recent writes of
+ * its route.
  */
 export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   /** Whether there is something new to store. */
   hasChanged = false
-  /** Updated only together with `record`, which sets `hasChanged`. */
+  /** Callers update this only together with a call of `record`, which sets `hasChanged`. */
   readonly names = new DeclaredNames()
   readonly belowFloor = new FloorRefusals()
   readonly #settings: () => RecordSettings
@@ -107,7 +108,10 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.#applied = settings()
   }
 
-  /** Call it once for each write. `settings` are those that the write began with. `names` are its scopes, on a route with `declare`. */
+  /**
+   * Call it once for each write. `settings` are those with which the write began. `names` are its
+   * scopes, and are given only on a route with `declare`.
+   */
   record(
     write: Write,
     event: WriteEvent | Unenforced,
@@ -151,7 +155,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       this.#times.record(record, write, event, settings, now)
   }
 
-  /** A write is still open, and has waited this long for the upstream. */
+  /** Records that a write is still open, and has waited `durationMs` for the upstream. */
   recordOpen(write: Write, route: string, durationMs: number, settings: RecordSettings): void {
     const now = this.#now()
     this.hasChanged = true
@@ -187,7 +191,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     }
   }
 
-  /** A request was refused before it had a route. */
+  /** Records a request that was refused before it had a route, or a faulty lease request. */
   recordInvalid(
     request: Omit<InvalidRequest, 'hasToken'>,
     headers: Pick<RequestHeaders, 'has'> | undefined,
@@ -199,7 +203,10 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.hasChanged = true
   }
 
-  /** Counts a refusal that `record` does not see as lost work. `name` was not allowed. */
+  /**
+   * Counts a refusal as lost work, for requests that `record` does not count. `name` is given if
+   * the request was refused because that name is not allowed.
+   */
   countRefused(kind: RefusedKind, name?: string): void {
     this.#refused.add(kind, name, this.#now())
     this.hasChanged = true
@@ -217,7 +224,10 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.hasChanged = true
   }
 
-  /** The client or the settings are at fault. `name` is the scope that it asked for, if no route allows that. */
+  /**
+   * Records a lease request that was refused through the fault of the client or the settings.
+   * `name` is the requested scope, if no route allows it.
+   */
   recordRefusedLeaseRequest(reason: string, { client, remote }: Client, name?: string): void {
     const leases = this.#leases
     leases.refusals = extendStreak(leases.refusals, reason, this.#now())
@@ -265,7 +275,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     }
   }
 
-  /** Adds the records of an earlier run. This one may have seen writes already. */
+  /** Adds the records of an earlier run. The current run may have seen writes already. */
   restore(earlier: Records): void {
     this.follow()
     this.#refused.restore(refusedOf(earlier))
@@ -298,7 +308,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     for (const one of earlier.routes) {
       const record = this.#routes.of(one.route, one.isPass, one.until)
       addEarlier(record, one)
-      // The route may have found no room in this run.
+      // This run may have no room for the route. `record` is then that of `OTHER_ROUTES`.
       for (const group of one.rows)
         this.#refusals.add({ ...group, route: record.route, isPass: record.isPass })
     }
@@ -348,7 +358,9 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     for (const name of names) this.#recentNames.add(name, event.route, result, now)
   }
 
-  /** `now` must be that of the recent write, because `forgetGroup` finds it by its time. */
+  /**
+   * `now` must equal the time of the `RecentWrite`, because `forgetGroup` finds that by its time.
+   */
   #addRefusal(
     { route, isPass }: RouteKey,
     reason: string,
@@ -375,7 +387,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     })
   }
 
-  /** Enforcing would have passed this observed write. */
+  /** Records an observed write that enforcing would have admitted. */
   #recordPassing(
     record: RouteRecord,
     write: Write,
@@ -393,7 +405,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
 
 function describeCause(cause: Error | undefined): string {
   if (cause === undefined) return 'no connection in time'
-  // If a name has several addresses, Node's error has only a code.
+  // If a host name has several addresses, Node's error has only a code.
   return cause.message === '' ? (codeOf(cause) ?? cause.name) : shorten(cause.message)
 }
 

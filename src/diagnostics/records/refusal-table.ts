@@ -1,41 +1,56 @@
 import { isLaterMinute, type RefusalGroup, type RouteKey } from './types.ts'
 
-/** Limits for each reason, once for writes with a token and once for the others. A sender counts once for each route that it uses. */
+/**
+ * The limits apply separately to each reason and disposition, and to writes with and without a
+ * token. A sender counts once for each route that it uses.
+ */
 export const MAX_SENDERS = 100
 export const MAX_PATHS_PER_SENDER = 20
 
-/** Each sender is certain to get this many groups. Further ones come from a share that all senders use. */
+/**
+ * Each sender is guaranteed this many groups. Further groups come from a pool of `SHARED_PATHS`
+ * that all senders share.
+ */
 export const FIRST_PATHS = 2
 export const SHARED_PATHS = 100
 
-/** So many programs of one sender are certain to get a group each, however many paths the others have. */
+/**
+ * This many programs of one sender are guaranteed a group each, however many groups its other
+ * programs use.
+ */
 export const FIRST_USER_AGENTS = 5
 
-/** Finishes a group that is kept, and not only counted. In a flood, few are. */
+/**
+ * Completes a group before its example is stored. In a flood, most groups are only counted, and
+ * skip this work.
+ */
 type Keep = (group: RefusalGroup) => RefusalGroup
 
 interface Sender {
   readonly paths: Map<string, RefusalGroup>
-  /** Those of its first groups. */
+  /** The user agents that have used their guaranteed group. See `FIRST_USER_AGENTS`. */
   readonly userAgents: Set<string | undefined>
   others: RefusalGroup | undefined
 }
 
 interface Reason {
   readonly senders: Map<string, Sender>
-  /** By route: the writes of senders that found no room. */
+  /** By route: one group for the writes of all senders beyond `MAX_SENDERS`. */
   readonly others: Map<string, RefusalGroup>
   sharedPaths: number
 }
 
 /**
- * A bounded table of refused writes. Each reason has its own limits, and each sender its own share of those. No group is
- * displaced by a later one. So a flood cannot hide a job that writes once a night. Writes that find no room are still
- * counted exactly, in a group with `rest`.
+ * A bounded table of refused writes. Each reason has its own limits, and each sender its own share
+ * of those. No group is displaced by a later one. So a flood cannot hide a job that writes once a
+ * night. Writes beyond the limits are still counted exactly, in a group with `rest`.
  */
 export class RefusalTable {
   readonly #reasons = new Map<string, Reason>()
-  /** Building the keys is costly, and in a flood most writes are like the one before. */
+  /**
+   * Caches the last lookup. Building the keys is costly, and in a flood most writes are like the
+   * one before.
+   */
   #last: { group: RefusalGroup; reason: Reason; sender: Sender | undefined } | undefined
 
   /** Takes ownership of `group`. */
@@ -73,7 +88,7 @@ export class RefusalTable {
     ])
   }
 
-  /** Whether a new sender with the reason of `group` would find no room. */
+  /** Whether the reason of `group` has reached `MAX_SENDERS`. */
   isFull(group: RefusalGroup): boolean {
     return this.#reasonOf(group).senders.size >= MAX_SENDERS
   }
@@ -89,17 +104,17 @@ export class RefusalTable {
   }
 }
 
-/** Whether the group has writes that its example says nothing about. */
+/** Whether the group includes unlisted writes, which its example does not represent. */
 export function hasUnlisted({ rest, count }: RefusalGroup): boolean {
   return rest !== undefined && count > 1
 }
 
-/** See `sharedPath`. */
+/** A pattern that covers the group's paths. See `sharedPath` in `schema.ts`. */
 export function sharedPathOf(group: RefusalGroup): string {
   return group.sharedPath ?? (hasUnlisted(group) ? '/**' : group.example.path)
 }
 
-/** Ends a `sharedPath` whose paths differ in their number of segments. */
+/** Matches the end of a `sharedPath` whose paths differ in their number of segments. */
 export const ANY_DEPTH = /\/\*\*$/
 
 export function routeKey({ route, isPass }: RouteKey): string {
@@ -173,7 +188,10 @@ function addToOthers(
   return known
 }
 
-/** An id of `path` stands for all ids of its shape. */
+/**
+ * Returns a pattern that covers both paths. An id in `path` is kept, and represents all ids of its
+ * shape.
+ */
 function mergePaths(path: string, other: string): string {
   const segments = path.replace(ANY_DEPTH, '').split('/')
   const others = other.replace(ANY_DEPTH, '').split('/')
@@ -199,10 +217,10 @@ function addCounts(group: RefusalGroup, other: RefusalGroup): void {
 
 const UUID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/gi
 const HEX = /(?<![0-9a-z%])[0-9a-f]{20,}(?![0-9a-z])/gi
-/** A number with leading zeros stays, because routes treat it differently. */
+/** Does not match a number with leading zeros, because routes treat such numbers differently. */
 const NUMBER = /(?<![0-9a-z%.])(?:0|[1-9][0-9]*)(?![0-9a-z])/gi
 
-/** The path without its ids: `/jobs/{n}/state`. */
+/** Replaces the ids in a path with placeholders, as in `/jobs/{n}/state`. */
 export function shapeOf(path: string): string {
   return path.replace(UUID, '{uuid}').replace(HEX, '{hex}').replace(NUMBER, '{n}')
 }

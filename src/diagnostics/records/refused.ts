@@ -1,16 +1,20 @@
 /**
- * Counts the lost work of the last 26 hours: writes and lease requests that were refused for anything but a stale token
- * or a held lease. The groups of refusals cannot tell, because their counts go back to their first write.
+ * Counts the lost work of the last 26 hours: writes and lease requests that were refused for
+ * anything but a stale token or a held lease. The groups of refusals cannot provide this number,
+ * because each counts from its first write on.
  */
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { boundedName } from './examples.ts'
 import { LastSeen } from './last-seen.ts'
 import { STALE, type Records, type RefusedPeriod, type RefusedRecord } from './types.ts'
 
-/** A refusal may be counted for this much longer than 26 hours. */
+/**
+ * Refusals are counted in periods of this length, so one may stay in the count this much longer
+ * than 26 hours.
+ */
 const PERIOD_MS = 5 * 60_000
 
-/** They appear in the first line of `status`, which must stay short. */
+/** The refused names appear in the first line of `status`, which must stay short. */
 export const MAX_REFUSED_NAMES = 5
 
 export type RefusedKind = 'writes' | 'leases'
@@ -19,7 +23,7 @@ export class RefusedCounts {
   readonly #periods = new Map<number, RefusedPeriod>()
   readonly #names = new LastSeen<string>(MAX_REFUSED_NAMES)
 
-  /** `name` was not allowed. */
+  /** `name` is given if the request was refused because that name is not allowed. */
   add(kind: RefusedKind, name: string | undefined, at: number): void {
     this.#periodOf(at)[kind]++
     if (name !== undefined) this.#names.add(boundedName(name), at)
@@ -60,7 +64,10 @@ export class RefusedCounts {
   }
 }
 
-/** Releases up to 0.4.0 know only when the first and the last of a group came. The others count as early as the first. */
+/**
+ * The counts of refusals. Releases up to 0.4.0 record only the times of a group's first and last
+ * refusal, so the others are dated to the first.
+ */
 export function refusedOf({ refused, routes, leases }: Records): RefusedRecord {
   if (refused !== undefined) return refused
   const groups = routes

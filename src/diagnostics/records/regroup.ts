@@ -1,4 +1,4 @@
-/** Brings the groups of refusals up to date with the settings and the time. */
+/** Updates the groups of refusals when the settings change or time passes. */
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { backdateUnrouted, forgetGroup } from './adapt.ts'
 import { reclassify, type RecordSettings } from './reclassify.ts'
@@ -15,7 +15,7 @@ import {
   type RouteRecord,
 } from './types.ts'
 
-/** Drops the old groups, and lists the others where the settings put them. */
+/** Drops the old groups, and reclassifies the others under the current settings. */
 export function regroup(
   routes: RouteRecords,
   refusals: RefusalTable,
@@ -45,8 +45,8 @@ export function regroup(
 }
 
 /**
- * Lists the group as `next`, or drops it. Its counts move too, so that a route's groups are among
- * its writes.
+ * Replaces the group with `next`, or drops it if `next` is undefined. Its counts move with it, so
+ * that a route's totals include the writes of its groups.
  */
 function move(
   routes: RouteRecords,
@@ -63,8 +63,10 @@ function move(
 }
 
 /**
- * Unlisted writes may still fail, although their example has changed. But the later successes of those without a route
- * count for another route, and so cannot end their finding. It ends if their pattern has a route for any method.
+ * Whether the group's unlisted writes may still fail, although the settings treat its example
+ * differently. Writes without a route are a special case: their later successes count for another
+ * route, and so cannot end their finding. They are taken as fixed once the group's path pattern has
+ * a route for each of POST, PUT, PATCH and DELETE.
  */
 function mayStillFail(group: RefusalGroup, settings: RecordSettings): boolean {
   if (!hasUnlisted(group)) return false

@@ -1,9 +1,9 @@
-/** A write's event in the terms of the stored records. */
+/** Converts a write's event to the values that the records store. */
 import { REFUSALS } from '../../http/problems.ts'
 import type { Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
 import { CHECK_FAILED, type Disposition } from './types.ts'
 
-/** These are failures of the upstream. */
+/** These results are failures of the upstream, and do not count as refusals. */
 const FAILED: ReadonlySet<string> = new Set(['unreachable', 'unknown'])
 
 /** The key in `RouteRecord.results`: what the fence has decided, or would have. */

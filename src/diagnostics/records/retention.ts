@@ -1,7 +1,13 @@
-/** Removes details from the record of a route, and keeps their counts. Paths and senders can be personal data. */
+/**
+ * Removes details from the record of a route, but keeps the counts. Paths and senders can be
+ * personal data.
+ */
 import type { DroppedRefusals, RefusalGroup, RouteRecord } from './types.ts'
 
-/** Removes all that describes a write from before `since`. Groups of refusals are not in the record yet. */
+/**
+ * Removes the details of writes from before `since`. `regroup` handles the groups of refusals,
+ * which are not in the record yet.
+ */
 export function dropDetails(record: RouteRecord, since: number): void {
   const isKept = ({ at }: { readonly at: number }) => at >= since
   record.slowest = record.slowest.filter(isKept)
@@ -14,7 +20,10 @@ export function dropDetails(record: RouteRecord, since: number): void {
   recent.tokenless = recent.tokenless.filter(({ until }) => until >= since)
 }
 
-/** `isOpen`: enforcing may still refuse these writes. */
+/**
+ * Adds the group's counts to `record.dropped`. `isOpen` means that enforcing may still refuse such
+ * writes.
+ */
 export function dropGroup(record: RouteRecord, group: RefusalGroup, isOpen: boolean): void {
   const { reason, handling, count, since, until } = group
   addDropped(record, { reason, handling, count, since, until, openUntil: isOpen ? until : 0 })

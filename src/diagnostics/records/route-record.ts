@@ -60,7 +60,10 @@ export function modeOfOtherRoutes(
     : 'observe'
 }
 
-/** Damaged records may have groups that their counts do not cover, so the result is at least 0. */
+/**
+ * `count` may be negative. The sum stays at least 0, because in damaged records a group may exceed
+ * the total.
+ */
 export function countResult({ results }: RouteRecord, result: string, count: number): void {
   results[result] = Math.max(0, (results[result] ?? 0) + count)
 }
@@ -89,7 +92,10 @@ export function countOutcome(
   record.failures = extendStreak(record.failures, reason, now)
 }
 
-/** An API that rejects the proxy itself, as for its `Host`, also does so while the route observes. */
+/**
+ * Counts a 4xx response to an observed write. An API that rejects the proxy itself, for example
+ * because of its `Host`, already does so in observe mode.
+ */
 export function countRejection(record: RouteRecord, outcome: Outcome, now: number): void {
   if (outcome.kind === 'responded' && outcome.status >= 400 && outcome.status < 500)
     record.rejections = extendStreak(record.rejections, String(outcome.status), now)
@@ -115,7 +121,10 @@ export function extendOutage(
   return { ...all, afterGap: extendStreak(followsGap ? undefined : outage.afterGap, reason, now) }
 }
 
-/** Whether a write that ends `now` is slower than the last in the list, or has ended in a later minute. */
+/**
+ * Whether a write that ends `now` is slower than the last in the list, or has ended in a later
+ * minute.
+ */
 export function isWorthKeeping(
   slowest: readonly SlowWrite[],
   durationMs: number,
@@ -135,7 +144,7 @@ export function addSlowWrite(slowest: readonly SlowWrite[], write: SlowWrite): S
   return [...hourly, write]
 }
 
-/** Adds the record of an earlier run to `record`. Groups are not added. */
+/** Adds the record of an earlier run to `record`, except for its groups of refusals. */
 export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
   record.refusals = continueStreak(earlier.refusals, record.refusals, record.lastForwardedAt > 0)
   record.failures = continueStreak(earlier.failures, record.failures, record.lastSuccessAt > 0)
@@ -173,7 +182,10 @@ export function addTotals(record: RouteRecord, other: RouteRecord): void {
 
 const TIMES = ['until', 'lastForwardedAt', 'lastSuccessAt', 'lastFailureAt'] as const
 
-/** `wasBroken`: something in this run has ended the earlier streak. */
+/**
+ * Joins an earlier run's streak with the current one. `wasBroken` means that something in this run
+ * has ended the earlier streak.
+ */
 export function continueStreak(
   earlier: Streak | undefined,
   current: Streak | undefined,

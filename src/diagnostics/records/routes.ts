@@ -5,14 +5,13 @@ import { NO_ROUTE, OTHER_ROUTES, type RouteRecord } from './types.ts'
 /** Further routes with writes share one record. */
 export const MAX_ROUTE_RECORDS = 500
 
-/** The records of all routes. Their number is bounded. */
 export class RouteRecords {
   readonly #settings: () => RecordSettings
   /** By label. */
   readonly #fencing = new Map<string, RouteRecord>()
   readonly #passing = new Map<string, RouteRecord>()
 
-  /** `settings` yields those that the records refer to. */
+  /** `settings` returns the settings that the records refer to. */
   constructor(settings: () => RecordSettings) {
     this.#settings = settings
   }
@@ -21,7 +20,10 @@ export class RouteRecords {
     return [...this.#fencing.values(), ...this.#passing.values()]
   }
 
-  /** Creates the record if there is none. Without room, returns that of `OTHER_ROUTES`. */
+  /**
+   * Returns the route's record, and creates it if necessary. If there is no room for it, returns
+   * the record of `OTHER_ROUTES`.
+   */
   of(route: string, isPass: boolean, now: number): RouteRecord {
     const records = this.#recordsOf(isPass)
     const known = records.get(route)

@@ -1,18 +1,20 @@
 /**
- * What one proxy has seen of its writes. These values are JSON: they are stored in `history.db`, and sent to other
- * replicas. All times are ms since 1970. Import their types from `types.ts`, which does not load zod.
+ * What one proxy has seen of its writes. These values are JSON: they are stored in `history.db`,
+ * and sent to other replicas. All times are ms since 1970. Import their types from `types.ts`,
+ * which does not load zod.
  *
- * The names of the fields are a format that other releases read. So `rows`, `handling`, `rest` and `placement` keep
- * their names, although the code speaks of groups, dispositions, others and matches. A new field must be optional.
+ * The names of the fields are a format that other releases read. So `rows`, `handling`, `rest` and
+ * `placement` keep their names, although the code speaks of groups, dispositions, others and
+ * matches. A new field must be optional.
  */
 import * as z from 'zod'
 
-/** JSON has no `undefined`, so the key may be missing. In the type, it is required. */
+/** Makes a key optional in JSON, which has no `undefined`, but required in the type. */
 function maybe<T extends z.ZodType>(type: T) {
   return type.optional().transform((value) => value)
 }
 
-/** Built on demand, because it takes several MB, and is used only once at a start. */
+/** The schema is built on demand, because it takes several MB, and is used only once at a start. */
 export function createSchema() {
   const text = z.string()
   const flag = z.boolean()
@@ -27,9 +29,9 @@ export function createSchema() {
   /** A `pass` route can have the same path as one that fences, so the label alone is not unique. */
   const routeKey = z.object({ route: text, isPass: flag })
 
-  /** Events of one kind in a row. */
+  /** Consecutive events of one kind. */
   const streak = period.extend({
-    /** That of the last: a result, a status or an error code. */
+    /** The result, status or error code of the last event. */
     reason: text,
   })
 
@@ -39,22 +41,28 @@ export function createSchema() {
     path: text,
     isUpgrade: flag,
     hasToken: flag,
-    /** The identity in its certificate, or else its address. */
+    /** The identity in the client's certificate, or else the client's address. */
     sender: text,
     /** Tells apart the programs at one address. */
     userAgent: text.optional(),
-    /** The address of its connection, if that named another client, but was not in `trustedProxies`. */
+    /**
+     * The address of the connection, if the request had a forwarding header, but that address was
+     * not in `trustedProxies`.
+     */
     proxy: text.optional(),
-    /** The path of its `Destination`. Only kept with a time, because that route's `settle` counts too. */
+    /**
+     * The path in the `Destination` header. Only `Examples.timed` sets it, because the `settle` of
+     * the destination's route applies too.
+     */
     destination: text.optional(),
-    /** The name that it declared, if it was refused because its route does not allow that. */
+    /** The declared name, if the write was refused because its route does not allow that name. */
     name: text.optional(),
   })
 
   const slowWrite = z.object({
     example,
     at: time,
-    /** From its last byte to the end of the response. */
+    /** The time from the request's last byte to the end of the response. */
     durationMs: z.number(),
   })
 
@@ -68,16 +76,27 @@ export function createSchema() {
   /** See `Disposition`. */
   const handling = z.enum(['refused', 'observed', 'passed'])
 
-  /** Writes that were refused, or would be, with the same reason, method, path shape, sender, `User-Agent` and name. */
+  /**
+   * Writes that were refused, or would be, with the same reason, method, path shape, sender,
+   * `User-Agent` and name.
+   */
   const refusalGroup = routeKey.extend(period.shape).extend({
     /** A result, or `OVERLAPPED`. */
     reason: text,
     handling,
-    /** The group stands for all further paths of its sender, or for all further senders. */
+    /**
+     * Set if the group collects the writes beyond a limit: all further paths of its sender, or all
+     * further senders.
+     */
     rest: maybe(z.enum(['paths', 'senders'])),
-    /** With `rest`: a pattern of its paths. `*` is any segment, and a final `/**` any further ones. Absent up to 0.4.0. */
+    /**
+     * In a group with `rest`: a pattern that covers its paths. `*` matches any segment, and a final
+     * `/**` any further segments. Absent up to 0.4.0.
+     */
     sharedPath: text.optional(),
-    /** A write from the minute of the last. In a group with `rest`, the last. */
+    /**
+     * A write from the same minute as the group's last write. With `rest`, the last write itself.
+     */
     example,
     /** The `matchText` of the example when it was recorded. */
     placement: text,
@@ -87,7 +106,7 @@ export function createSchema() {
   const droppedRefusals = period.extend({
     reason: text,
     handling,
-    /** The last of them that enforcing may still refuse, or 0. */
+    /** The time of the last such write that enforcing may still refuse, or 0. */
     openUntil: time,
   })
 
@@ -106,12 +125,18 @@ export function createSchema() {
 
   const tokenlessWrite = recentWrite.extend({ sender: hash, path: hash })
 
-  /** Each list is in the order of time. It has the last `RECENT_WRITES` one by one, and earlier ones merged. */
+  /**
+   * Each list is sorted by time. Its last `RECENT_WRITES` items are single writes, and earlier
+   * writes may be merged.
+   */
   const recentWrites = z.object({
-    /** Those that count for or against the route. */
+    /** The writes that count for or against the route. */
     counted: z.array(recentWrite),
     stale: z.array(staleWrite),
-    /** Refused on a route that covers every path. Neither their sender nor their path had come with a token. */
+    /**
+     * Writes without a token that were refused on a route that covers every path. Neither their
+     * sender nor their path had been seen with a token.
+     */
     tokenless: z.array(tokenlessWrite),
   })
 
@@ -122,42 +147,65 @@ export function createSchema() {
   })
 
   const routeRecord = routeKey.extend({
-    /** Undefined if the settings no longer have the route. Its slow writes still count for 26 hours. */
+    /**
+     * Undefined if the settings no longer have the route. Its slow writes still count for 26 hours.
+     */
     mode: maybe(mode),
-    /** Of the settings under which `recent` was recorded. Absent in the records of 0.3.0. */
+    /** The digest of the settings under which `recent` was recorded. Absent in 0.3.0. */
     digest: text.optional(),
     /** Absent in the records of 0.3.0, so read it with `recentOf`. */
     recent: recentWrites.optional(),
-    /** Its first and its last write. */
+    /** The times of the route's first and last write. */
     since: time,
     until: time,
     /** How many writes had each result. */
     results: z.record(text, count),
-    /** How many came while the route observed, even if the upstream could not be reached. */
+    /** How many writes arrived in observe mode, even if the upstream could not be reached. */
     observed: count,
-    /** How many passed the fence and got a status below 400. 0.3.0 counts up to 499. */
+    /** How many writes passed the fence and got a status below 400. For 0.3.0, below 500. */
     fenced: count,
     /** Each of these times is 0 if there was no such write. */
     lastForwardedAt: time,
     lastSuccessAt: time,
     lastFailureAt: time,
-    /** It can be later than `timeout`. Absent without a timeout, and up to 0.5.0. */
+    /**
+     * When a write last timed out, which can be later than `timeout.at`. Absent if none has, and up
+     * to 0.5.0.
+     */
     lastTimeoutAt: time.optional(),
-    /** The last write that counts as `fenced`. 0 again when `Records.digest` changes. */
+    /** When a write last counted as `fenced`. Reset to 0 when `Records.digest` changes. */
     lastFencedAt: time,
-    /** The upstream's responses to observed writes that would have passed. Absent if it has sent none. */
+    /**
+     * The upstream's responses to observed writes that would have passed. Absent if it has sent
+     * none.
+     */
     answers: answers.optional(),
-    /** Refused writes since the last that was forwarded. Stale writes do not count. Only 0.3.0 judges by it. */
+    /**
+     * Refused writes since the last that was forwarded. Stale writes do not count. Only 0.3.0 draws
+     * findings from this field.
+     */
     refusals: maybe(streak),
-    /** Writes that got a 5xx or no response, since the last lower status. Only 0.3.0 judges by it. */
+    /**
+     * Writes that got a 5xx or no response, since the last status below 500. Only 0.3.0 draws
+     * findings from this field.
+     */
     failures: maybe(streak),
     /** Observed writes that got a 4xx, since the last status below 400. Absent up to 0.4.0. */
     rejections: streak.optional(),
-    /** The slowest write of each hour, and the newest; oldest first. A write is left out if a later one was slower. */
+    /**
+     * The slowest write of each hour, and the newest; oldest first. A write is left out if a later
+     * one was slower.
+     */
     slowest: z.array(slowWrite),
-    /** The same among those that outlasted their `settle`. Another method or a MOVE may be allowed more time. */
+    /**
+     * Like `slowest`, for the writes that outlasted their `settle`. They need not be the slowest,
+     * because another method or a MOVE may be allowed more time.
+     */
     overdue: z.array(slowWrite).default([]),
-    /** The last write that the upstream did not respond to in time. One without `settle` has priority for 26 hours. */
+    /**
+     * The last write that the upstream did not respond to in time. For 26 hours, only a write
+     * without a configured `settle` replaces it.
+     */
     timeout: maybe(timedOutWrite),
     /** For each status in `settleAfter`: the last write that got it. */
     unfinished: z.array(unfinishedWrite),
@@ -173,14 +221,13 @@ export function createSchema() {
     refusals: maybe(streak),
     /** Their first few senders. */
     senders: z.array(text),
-    /** When the first of these was recorded. Absent in the records of 0.3.0. */
+    /** When the first of `senders` was recorded. Absent in the records of 0.3.0. */
     sendersSince: time.optional(),
   })
 
   const invalidGroup = z.object({
-    /** As in the log. */
+    /** The reason for the refusal, as in the log. */
     reason: text,
-    /** Undefined if it is not known. */
     method: text.optional(),
     sender: text,
     hasToken: flag,
@@ -189,17 +236,17 @@ export function createSchema() {
   })
 
   /**
-   * The requests that were refused before they had a route. `count` includes those that are in no group. Their paths are
-   * not kept: they may hold a lease id.
+   * See `InvalidRequests`. `count` includes the requests that are in no group. Paths are not kept,
+   * because they may contain a lease id.
    */
   const invalidRecord = period.extend({ groups: z.array(invalidGroup) })
 
-  /** At a start, the history knew higher tokens than the store. */
+  /** The history contains higher tokens than the store, so marks were lost. */
   const lostMarks = z.object({
     at: time,
-    /** Only the most recently used scopes are compared. */
+    /** How many scopes are affected. Only the most recently used scopes are compared. */
     scopes: count,
-    /** One of them, with the token in the history. */
+    /** One affected scope, and its highest token in the history. */
     scope: text,
     token: text,
   })
@@ -208,7 +255,7 @@ export function createSchema() {
   const floorRefusal = z.object({ scope: text, token: text, at: time })
 
   const nameUse = z.object({
-    /** Undefined for all names that found no room. */
+    /** Undefined in the item that counts all names beyond `MAX_NAMES`. */
     name: text.optional(),
     writes: count,
     until: time,
@@ -217,7 +264,9 @@ export function createSchema() {
   /** A POST, PUT, PATCH or DELETE that the fence has accepted, and that has succeeded. */
   const change = z.object({
     method: text,
-    /** Its path. If it has a query or is too long, a `?` and a digest of the whole target follow. */
+    /**
+     * The path. If the target has a query or is too long, a `?` and a digest of the target follow.
+     */
     url: text,
     names: z.array(text),
     at: time,
@@ -226,7 +275,7 @@ export function createSchema() {
   /** An earlier and a later change of one URL that had no name in common. */
   const conflict = z.tuple([change, change])
 
-  /** What the writes on routes with `declare` have named and changed. */
+  /** The names that writes have declared, and the URLs that they have changed. */
   const nameRecord = z.object({
     uses: z.array(nameUse),
     /** A sample of the changed URLs, each with its last change. */
@@ -240,13 +289,16 @@ export function createSchema() {
     route: text,
     /** The last write, whatever its result was. */
     until: time,
-    /** The last `RECENT_WRITES` that have worked. */
+    /** The times of the last `RECENT_WRITES` successful writes. */
     workedAt: z.array(time),
-    /** As many that have not, and earlier ones merged. Stale writes are not among them. */
+    /**
+     * The last `RECENT_WRITES` failed writes, after earlier ones that may be merged. Stale writes
+     * are not included.
+     */
     failed: z.array(recentWrite),
   })
 
-  /** The refusals within a few minutes, and the time of the last. */
+  /** How many requests were refused in a period of a few minutes, and the time of the last. */
   const refusedPeriod = z.object({ until: time, writes: count, leases: count })
 
   /** What was refused for anything but a stale token or a held lease, in the last 26 hours. */
@@ -270,18 +322,24 @@ export function createSchema() {
     clientsDigest: text.optional(),
     leasesDigest: text.optional(),
     routes: z.array(routeRecord),
-    /** Requests that found no connection to the upstream, since its last response. */
+    /** The requests that could not connect to the upstream, since its last response. */
     unreachable: maybe(
       streak.extend({
-        /** If over 26 hours have passed between two of these requests: those after the last such gap. */
+        /**
+         * If over 26 hours have passed between two of these requests: those after the last such
+         * gap.
+         */
         afterGap: streak.optional(),
       }),
     ),
-    /** The time of that response, or 0. */
+    /** When the upstream last responded, or 0. */
     respondedAt: time.optional(),
     /** By scope: when its owner has last written. */
     owners: z.array(z.tuple([hash, time])).optional(),
-    /** The senders and paths that have come with a token, on routes that cover every path. */
+    /**
+     * When each sender and path was last seen with a token, on any route. Recorded only while some
+     * route covers every path.
+     */
     withToken: z.array(z.tuple([hash, time])).optional(),
     leases: leaseRecord,
     lostMarks: maybe(lostMarks),

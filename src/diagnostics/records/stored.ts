@@ -1,4 +1,4 @@
-/** The records as `history.db` stores them. */
+/** Serializes and parses the records for `history.db`. */
 import * as z from 'zod'
 import { createSchema } from './schema.ts'
 import type { Records } from './types.ts'

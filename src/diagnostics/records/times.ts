@@ -6,7 +6,10 @@ import type { RecordSettings } from './reclassify.ts'
 import { addSlowWrite, isWorthKeeping } from './route-record.ts'
 import { isLaterMinute, type RouteRecord } from './types.ts'
 
-/** Records the writes of a route that were slow, timed out, or got a response after which the API may still work. */
+/**
+ * Records the writes of a route that were slow, timed out, or got a response after which the API
+ * may still work.
+ */
 export class TimeRecorder<Write extends RecordedWrite> {
   readonly #examples: Examples<Write>
 

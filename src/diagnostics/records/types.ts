@@ -1,10 +1,13 @@
-/** The types and constants of the records. `schema.ts` describes the fields. The page imports this file, so it loads nothing. */
+/**
+ * The types and constants of the records. `schema.ts` describes the fields. The web UI imports this
+ * file, so it must import only types.
+ */
 import type * as z from 'zod'
 import type { createSchema } from './schema.ts'
 
 export type Records = z.infer<ReturnType<typeof createSchema>>
 
-/** An item of a list, which may be optional. */
+/** The item type of a list that may be undefined. */
 type Item<List extends readonly unknown[] | undefined> = NonNullable<List>[number]
 
 export type RouteRecord = Item<Records['routes']>
@@ -49,34 +52,43 @@ export type InvalidRequest = Omit<InvalidGroup, 'count' | 'until'>
  */
 export type Disposition = 'fenced' | 'refused' | 'observed' | 'passed'
 
-/** A route is judged by this many writes: enough that a handful of failures is not most of them. */
+/**
+ * How many recent writes decide whether a route works. With fewer, a handful of failures could be
+ * the majority.
+ */
 export const RECENT_WRITES = 30
 
-/** The API has answered below 400. */
+/** The API has responded with a status below 400. */
 export const WORKED = 'worked'
 
 /** A new owner's write got `busy`, because it had waited for older writes for `takeoverTimeout`. */
 export const WAITED = 'barrier_timeout'
 
-/** These refusals are the fence at work. */
+/** These refusals show that the fence works as intended. */
 export const STALE: ReadonlySet<string> = new Set(['stale', 'superseded', 'repeated'])
 
-/** These refusals tell the client to try again. They say nothing against the write. */
+/** These refusals tell the client to try again. They do not mean that the write is faulty. */
 export const TRANSIENT: ReadonlySet<string> = new Set(['busy', 'unavailable'])
 
 /** An observed write was still open when a newer owner's write began. */
 export const OVERLAPPED = 'overlapped'
 
-/** A write has failed the last check. Its client gets `unavailable`, but the cause is a bug, and not the store. */
+/**
+ * A write has failed the final check of the guarantee. Its client gets `unavailable`, but the cause
+ * is a bug, and not the store.
+ */
 export const CHECK_FAILED = 'guarantee_check_failed'
 
 /** The label of writes that have no route, as in the metrics. */
 export const NO_ROUTE = 'none'
 
-/** The label of removed routes, and of those that have found no room. */
+/** The label of the record that combines removed routes and routes beyond `MAX_ROUTE_RECORDS`. */
 export const OTHER_ROUTES = 'others'
 
-/** So many handshakes must fail on their certificates to be a warning. Scanners and trials cause a few. */
+/**
+ * How many handshakes must fail on the client's certificate to cause a warning. Scanners and trials
+ * cause a few such failures.
+ */
 export const FAILED_HANDSHAKES = 10
 
 /** OpenSSL's code for a client that has sent no certificate. */
@@ -89,7 +101,10 @@ export const DAY_MS = 24 * HOUR_MS
 /** Groups are listed for this long after their last write, so that a weekly job stays visible. */
 export const LISTED_MS = 8 * DAY_MS
 
-/** An example is replaced by a write of a later minute, so that no example is much older than its time says. */
+/**
+ * Whether `at` is in a later minute. A write from a later minute replaces an example, so that no
+ * example is much older than the time recorded with it.
+ */
 export function isLaterMinute(at: number, earlier: number): boolean {
   return Math.floor(at / MINUTE_MS) > Math.floor(earlier / MINUTE_MS)
 }

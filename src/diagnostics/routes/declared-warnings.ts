@@ -11,7 +11,7 @@ export function declaredWarnings({ clients = [] }: Config, { all }: Routes): str
   return [...fallingThrough(all), ...unlimitedPaths(clients, all), ...unusedPrefixes(clients, all)]
 }
 
-/** Whether the path has no say in the scope of a write. */
+/** Whether the route has only declared scopes, so that the path does not affect a write's scope. */
 function onlyDeclares({ config, scope }: CompiledRoute): boolean {
   return config.declare !== undefined && scope.length === 0
 }
@@ -28,7 +28,10 @@ function fallingThrough(all: readonly CompiledRoute[]): string[] {
   })
 }
 
-/** A route for one fixed path, such as `/graphql`, opens no other path. */
+/**
+ * Warns of routes on which a client with limited scopes can write any path. Skips a route for one
+ * fixed path, such as `/graphql`, because it gives access to no other path.
+ */
 function unlimitedPaths(clients: Clients, all: readonly CompiledRoute[]): string[] {
   const limited = clients.filter(({ scopes }) => !scopes.includes('/'))
   return all.flatMap((route, i) => {
@@ -42,7 +45,10 @@ function unlimitedPaths(clients: Clients, all: readonly CompiledRoute[]): string
   })
 }
 
-/** Only if all scopes are declared, because then their patterns are known. */
+/**
+ * Warns of a client's prefixes that cover no allowed name. It checks only if all scopes are
+ * declared, because then their patterns are known.
+ */
 function unusedPrefixes(clients: Clients, all: readonly CompiledRoute[]): string[] {
   if (!all.some(onlyDeclares) || all.some(({ scope }) => scope.length > 0)) return []
   return clients.flatMap(({ scopes }, i) =>

@@ -1,9 +1,10 @@
 /**
- * The settings that decide whether a write is fenced, and under which scope. Replicas compare their digests. Pure.
+ * The settings that decide whether a write is fenced, and under which scope. Replicas compare their
+ * digests. Pure.
  *
- * The tables name every key of the configuration, so a new setting does not compile until it is listed here. Other
- * releases compute these digests too, and only those that both sides have are compared. To change what a digest covers,
- * give it a new name.
+ * The tables list every key of the configuration, so a new setting does not compile until it is
+ * listed here. Other releases compute these digests too, and only those that both sides have are
+ * compared. To change what a digest covers, give it a new name.
  */
 import { createHash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
@@ -13,7 +14,9 @@ import { unmatchedMode } from '../../core/routing/modes.ts'
 /** Replicas may differ in this setting. */
 const MAY_DIFFER = undefined
 
-/** For each key, the value to compare. Different spellings of one meaning must give the same value. */
+/**
+ * For each key, the value to compare. Different spellings of one meaning must give the same value.
+ */
 type Table<T> = Record<keyof T, ((settings: T) => unknown) | typeof MAY_DIFFER>
 
 const ROUTE: Table<Route> = {
@@ -57,7 +60,7 @@ const OTHERS: Table<Omit<Config, 'routes' | 'token' | 'fence'>> = {
   leases: ({ leases }) => leases?.prefix,
   legacy: ({ legacy }) => sorted(legacy.filter((value) => value !== 'remote-scopes')),
   clients: ({ clients }) => clients?.map(({ name, scopes }) => [name, sorted(scopes)]).sort(),
-  // It has changed the modes of the routes, and `unmatchedWrites`.
+  // `observe` is compared through its effect on the modes of the routes and on `unmatchedWrites`.
   observe: MAY_DIFFER,
   routesReplacedBy: MAY_DIFFER,
   isSidecar: MAY_DIFFER,
@@ -85,13 +88,13 @@ export type FencingDigests = Readonly<Record<string, string>>
 
 export interface FencingSettings {
   readonly digests: FencingDigests
-  /** When they took effect, on the monotonic clock. */
+  /** When the settings took effect, on the monotonic clock. */
   readonly since: number
-  /** A reload has changed them. Otherwise the replica has started with them. */
+  /** Whether a reload has changed the settings. If not, the replica has started with them. */
   readonly isReloaded: boolean
 }
 
-/** Returns `before` if a reload has changed none of them. */
+/** Computes the digests. Returns `before` if a reload has changed none of them. */
 export function fencingSettingsOf(
   config: Config,
   now: number,
@@ -107,12 +110,15 @@ export function fencingSettingsOf(
   return { digests, since: now, isReloaded: before !== undefined }
 }
 
-/** For other replicas, whose clocks differ. */
+/** Replaces `since` with an age, because other replicas have different clocks. */
 export function reportFencing({ since, ...settings }: FencingSettings, now: number) {
   return { ...settings, ageMs: Math.floor(now - since) }
 }
 
-/** The names of the settings that differ. Other keys of routes are compared only if the paths and their order agree. */
+/**
+ * The names of the settings that differ. Other keys of routes are compared only if the paths and
+ * their order agree.
+ */
 export function differingSettings(own: FencingDigests, other: FencingDigests): string[] {
   const names = Object.keys(own).filter((name) => name in other && other[name] !== own[name])
   if (!names.includes('routes.path')) return names

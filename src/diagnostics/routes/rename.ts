@@ -1,4 +1,4 @@
-/** Whether the present routes give an earlier write another scope. Pure. */
+/** Finds out whether the current routes give an earlier write another scope. Pure. */
 import { declaredScope } from '../../core/routing/declared.ts'
 import { resolveExample } from './example.ts'
 import type { LeasableScopes } from '../../core/routing/leasable.ts'
@@ -7,11 +7,11 @@ import type { Routes } from '../../core/routing/route.ts'
 export interface Rename {
   /** The label of the route that the write has now. */
   readonly route: string
-  /** Undefined if the new scope depends on a header or the query, which the history does not have. */
+  /** The new scope. Undefined if it depends on a header or the query, which the history lacks. */
   readonly to: string | undefined
 }
 
-/** Their second scope comes from a header. */
+/** These methods may have a second scope, which comes from a header. */
 const TWO_SCOPES = ['MOVE', 'COPY']
 
 /** Undefined if the scope is the same, or if the write is now refused, or not fenced. */

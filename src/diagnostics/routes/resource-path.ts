@@ -1,8 +1,9 @@
 import type { RouteRef } from '../../core/routing/route.ts'
 
 /**
- * Whether a route has only declared scopes, although its paths say what a write changes. They do not if they end in
- * a fixed segment, as `/graphql` and `/{index}/_bulk` do.
+ * Whether a route has only declared scopes, although its paths identify the resource that a write
+ * changes. A path that ends in a fixed segment, such as `/graphql` or `/{index}/_bulk`, does not
+ * identify one.
  */
 export function pathNamesResource({ scope, shape }: RouteRef): boolean {
   if (scope.length > 0) return false

@@ -1,4 +1,6 @@
-/** Warns of routes that share scopes, but do not read the same spellings as one value. Pure. */
+/**
+ * Warns of routes that share scopes, but disagree on which spellings of a value are equal. Pure.
+ */
 import { asPath } from '../../config/declare.ts'
 import { scopeOf } from '../../config/routes.ts'
 import { dropsDot, dropsSomeDot } from '../../core/routing/final-dots.ts'
@@ -68,7 +70,10 @@ function keptDots(sources: readonly Source[]): string[] {
   )
 }
 
-/** Pairs in which a value of the first source that passes `test` is a value of the second that passes `otherTest`. */
+/**
+ * Finds pairs of sources that share a value: one that passes `test` in the first source, and
+ * `otherTest` in the second.
+ */
 function sharedValues(sources: readonly Source[], test: Test, otherTest: Test): [Source, Source][] {
   const partsOf = (source: Source, passes: Test) =>
     valueParts(source.route).filter((part) => passes(part, source))
@@ -97,7 +102,10 @@ function sampleScope({ scope, config }: CompiledRoute, marked?: ValuePart): stri
   return fold(config, texts.join('').normalize('NFC'))
 }
 
-/** This is not refused: the other route may lead to an API for which case does matter. */
+/**
+ * Warns of a scope that is case-sensitive on one route and not on another. That is not an error,
+ * because the case-sensitive route may lead to an API for which case does matter.
+ */
 function keptCase(sources: readonly Source[]): string[] {
   const keyOf = ({ route }: Source) => fold({ caseInsensitive: true }, sampleScope(route))
   const folding = new Map(

@@ -8,7 +8,10 @@ import type { CompiledRoute } from '../../core/routing/scope.ts'
 import { ANYTHING, fold, hides, sampleOf } from '../../core/routing/shape.ts'
 import { spellingWarnings } from './spellings.ts'
 
-/** Logged at each start and reload. `check` prints these, and the others of this file. */
+/**
+ * The warnings that are logged at each start and reload. `check` prints them too, along with the
+ * other warnings of this file.
+ */
 export function startWarnings(config: Config, routes: Routes): string[] {
   return [
     ...configWarnings(config),
@@ -34,14 +37,18 @@ interface Template {
   readonly route: CompiledRoute
   readonly position: number
   readonly text: string
-  /** The text with `ANYTHING` for each value. Equal for templates that differ only in their names. */
+  /**
+   * The text with `ANYTHING` for each value. Equal for templates that differ only in the names of
+   * their values.
+   */
   readonly sample: string
 }
 
 /**
  * A warning for each scope that lies below another, by its name or by its route's path. Scopes have
- * no hierarchy, so the owner of the parent can delete a child that another worker owns. A literal in
- * place of the parent's name is taken for a sibling, as in `/jobs/templates/{id}` and `/jobs/{job}`.
+ * no hierarchy, so the owner of the parent can delete a child that another worker owns. A literal
+ * segment in place of the parent's placeholder counts as a sibling, as in `/jobs/templates/{id}`
+ * and `/jobs/{job}`.
  */
 export function nestedScopes({ all }: Routes): string[] {
   const own = all.flatMap((route, i) => (route.scope.length === 0 ? [] : templateOf(route, i)))
@@ -54,7 +61,7 @@ export function nestedScopes({ all }: Routes): string[] {
     parents.filter(({ route }) => deletes(route)),
     ({ route }) => keyOf(sampleOf(route.shape)),
   )
-  // Pairs of a parent and a child that its DELETE declares.
+  // The pairs of a parent and a child where the parent's DELETE route declares the child.
   const guarded = new Set(
     declared
       .filter(({ route }) => deletes(route))
@@ -80,7 +87,7 @@ export function nestedScopes({ all }: Routes): string[] {
   )
 }
 
-/** A route without a scope of its own stands for its path. */
+/** `text` defaults to the route's scope, or to its path if it has no scope of its own. */
 function templateOf(
   route: CompiledRoute,
   position: number,
@@ -99,9 +106,15 @@ function distinct<T extends Template>(templates: readonly T[]): T[] {
   return groupBy(templates, ({ sample }) => sample).map(([first]) => first)
 }
 
-/** `/jobs/{job}.json` is the parent of `/jobs/{job}/tasks/{task}.json`. */
+/**
+ * A format suffix is ignored, so `/jobs/{job}.json` is the parent of
+ * `/jobs/{job}/tasks/{task}.json`.
+ */
 const FORMAT = /\.(json|xml)$/
-/** Other punctuation separates only after a value, as in `team-{team}-task-{task}`. */
+/**
+ * `/` and `:` always separate segments. Other punctuation does so only after a value, as in
+ * `team-{team}-task-{task}`.
+ */
 const SEPARATOR = new RegExp(`[/:]|(?<=${ANYTHING})[-_.|#]`)
 
 function segmentsOf({ sample }: Template): string[] {
@@ -111,7 +124,7 @@ function segmentsOf({ sample }: Template): string[] {
     .filter((segment) => segment !== '')
 }
 
-/** The keys of all prefixes but the empty one and the whole. */
+/** The keys of all proper, non-empty prefixes. */
 function prefixesOf(segments: readonly string[]): string[] {
   return segments.slice(1).map((_, i) => keyOf(segments.slice(0, i + 1)))
 }

@@ -1,4 +1,4 @@
-/** Routes that give each id a scope. */
+/** Suggests routes that give each id a scope of its own. */
 import { valuesOf } from '../../config/pattern.ts'
 import { scopeOf } from '../../config/routes.ts'
 import { likeRoute, type Head, type Summary } from './configured.ts'
@@ -14,7 +14,7 @@ export function routeById(
   const newScopes = new Map<string, string>()
   const routes: DraftSettings[] = []
   for (const { method, path } of writes) {
-    // These also write to a second path, which is not recorded.
+    // These methods also write to a second path, which is not recorded.
     if (method === 'MOVE' || method === 'COPY') return undefined
     const segments = splitPath(path)
     const route =
@@ -29,7 +29,7 @@ export function routeById(
 
 const below = (segments: readonly string[]) => ['', ...segments, '**'].join('/')
 
-/** For a resource that a configured route fences for other methods or paths. */
+/** Suggests a route for a resource that a configured route fences for other methods or paths. */
 function extendHead(segments: readonly string[], { heads }: Summary): DraftSettings | undefined {
   const [head] = heads.matching(segments).sort((a, b) => b.segments.length - a.segments.length)
   if (head === undefined || hasChildren(head, heads)) return undefined
@@ -40,7 +40,10 @@ function extendHead(segments: readonly string[], { heads }: Summary): DraftSetti
   return likeRoute(head.route, below(spelled))
 }
 
-/** Whether other scopes lie below a head. A route for all of its paths would be a second scope for their resources. */
+/**
+ * Whether other scopes lie below a head. A route for all of its paths would be a second scope for
+ * their resources.
+ */
 function hasChildren({ shape: { wanted } }: Head, heads: Summary['heads']): boolean {
   const segments = wanted.map((text) => (typeof text === 'string' ? text : undefined))
   return heads.overlapping(segments, true).some(({ shape }) => shape.wanted.length > wanted.length)
@@ -57,7 +60,10 @@ function aliasHead(segments: readonly string[], summary: Summary): DraftSettings
   return undefined
 }
 
-/** `scopes` are those of the new collections, by their name. Two paths to one collection share its scope. */
+/**
+ * Suggests a route for a new collection. `scopes` maps the names of the new collections to their
+ * scopes, so that two paths to one collection share a scope.
+ */
 function routeCollection(
   segments: readonly string[],
   scopes: Map<string, string>,

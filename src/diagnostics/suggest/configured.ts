@@ -12,7 +12,10 @@ import {
 } from './draft.ts'
 import { splitPattern } from './writes.ts'
 
-/** More configured routes take too long to verify with. They match none of the writes, so they rarely matter. */
+/**
+ * With more configured routes than this, a suggestion is verified without them, to save time. They
+ * match none of the writes, so they rarely matter.
+ */
 const MAX_VERIFIED_ROUTES = 100
 
 /** The part of a route's path that decides its scope: `/jobs/{job}` for `/jobs/{job}/state`. */
@@ -24,14 +27,19 @@ export interface Head {
 }
 
 export interface Summary {
-  /** The routes that do not pass. */
+  /** The routes without `mode: pass`. */
   readonly fencing: readonly Route[]
   readonly heads: ShapeIndex<Head>
-  /** The heads that end with a name, by the segment before it in lower case: `jobs`. */
+  /**
+   * The heads that end with a placeholder, by the preceding segment in lower case, such as `jobs`.
+   */
   readonly collections: ReadonlyMap<string, Head>
-  /** Like `compileAlone`, but after the configured routes. */
+  /** Like `compileAlone`, but appends the routes to the configured ones. */
   readonly compile: (yaml: string) => Router
-  /** A path with such a character is refused unless every route that might match allows it, a new one too. */
+  /**
+   * What the configured routes list in `allow`. A path with such a character is refused unless
+   * every route that might match allows it, including a new route.
+   */
   readonly allow: readonly string[]
 }
 
@@ -76,7 +84,10 @@ function cutAfterScope(path: string, scope: string): string {
   return `/${head.join('/')}`.replace(/(:(?:int|uuid)\})\.\w+$/, '$1')
 }
 
-/** A route for `path` with the scope and the waits of `route`. What `route` lets pass, it does not. */
+/**
+ * A route for `path` with the scope and the waits of `route`. It does not inherit the `pass`
+ * settings of `route`.
+ */
 export function likeRoute(route: Route, path: string): DraftSettings {
   const { scope, caseInsensitive, allow, settle, settleAfter } = settingsOf(route)
   const segments = Object.fromEntries(

@@ -12,7 +12,7 @@ import type { Suggestion } from '../findings/finding.ts'
 import { resolveExample } from '../routes/example.ts'
 import { hasUnknownMethod, MAX_CACHED_WRITES, type UnroutedWrite } from './writes.ts'
 
-/** A route in the keys and units of the file. */
+/** A route with the keys and units of the configuration file. */
 export type DraftSettings = Readonly<Record<string, unknown>> & { readonly path: string }
 
 export const MAX_SUGGESTIONS = 6
@@ -27,7 +27,7 @@ export function settingsOf(route: Route): DraftSettings {
 const DEFAULT =
   /^(?:\w+: (?:false|\{ {2}\})|allow: \[\]|missingToken: reject|repeat: many|mode: enforce)$/
 
-/** Leaves out the settings that have their default. */
+/** Formats a route as a suggestion, without the settings that have their default value. */
 export function draft(kind: Suggestion['kind'], settings: DraftSettings): Suggestion {
   const { path, scope, declare } = settings
   const isImplied = declare === undefined && scope === scopeOf({ path })
@@ -60,7 +60,7 @@ export function createRouter(yaml: string, earlier: readonly Route[]): Router {
   const parsed = routesSchema.safeParse(parse(yaml), ONCE).data ?? []
   const added = parsed.map((one) => (hasOwnScope(one) ? { ...one, scope: scopeOf(one) } : one))
   const routes = new Routes({ routes: [...earlier, ...added], tokenHeader: '' })
-  // A long path with unusual characters can take a millisecond.
+  // Cached, because resolving a long path with unusual characters can take a millisecond.
   const resolve = memoize(MAX_CACHED_WRITES, (line) => {
     const space = line.indexOf(' ')
     const [method, path] = [line.slice(0, space), line.slice(space + 1)]

@@ -1,4 +1,7 @@
-/** Suggests routes for requests that the proxy takes for writes, but whose names say that they read. Pure. */
+/**
+ * Suggests routes for requests that the proxy treats as writes, but whose method or path suggests
+ * that they only read. Pure.
+ */
 import { unique } from '../../base/lists.ts'
 import { isReadOnly } from '../../base/methods.ts'
 import type { Config, Route } from '../../config/config.ts'
@@ -17,8 +20,9 @@ import {
 import { isPlain, splitPath, splitPattern, type UnroutedWrite } from './writes.ts'
 
 /**
- * A route for the start of `routes`, or undefined if none can be written. A request that has also come with a token
- * may write, as `POST /query` does with `DROP`. So it stays fenced whenever it has one.
+ * Suggests a route for the start of `routes`, or undefined if there is no suitable one. A request
+ * that was also seen with a token may write, as `POST /query` does with `DROP`. So the suggested
+ * route still fences that request whenever it carries a token.
  */
 export function suggestPassing(
   read: UnroutedWrite,
@@ -29,7 +33,7 @@ export function suggestPassing(
   const { fencing, allow } = summarize(config)
   const methods = [read.method]
   const segments = isReadOnly(read.method) ? ['**'] : splitPath(read.path).map(generalize)
-  // Without its last segment, the route would also let other requests pass.
+  // With a wildcard as its last segment, the route would also let other requests pass.
   if (segments.at(-1) === '*') return undefined
   const own = { path: `/${segments.join('/')}`, methods }
   const resolution = resolveExample(routes, read)
@@ -41,7 +45,7 @@ export function suggestPassing(
     settings = path === undefined ? undefined : { path, methods, ...rulesOf(route, config) }
   } else if (hasToken && !isReadOnly(read.method)) {
     const declare = patternsOf(fencing)
-    // Beside routes that only observe, it must not begin to enforce.
+    // If all fencing routes only observe, the new route must not enforce either.
     const observes = !config.observe && fencing.every(({ mode }) => mode === 'observe')
     const mode = observes ? 'observe' : undefined
     settings = declare && { ...own, declare, missingToken: 'pass', mode, allow }
@@ -55,7 +59,10 @@ export function suggestPassing(
   return 'detail' in compileAlone(toYaml([suggestion]))(read) ? undefined : suggestion
 }
 
-/** A route that never matches is an error, so the user has to change that one instead. */
+/**
+ * Whether the new route would shadow `route` completely. A route that never matches is an error, so
+ * the user has to change `route` instead.
+ */
 function hides(path: string, method: string, route: Route | undefined): boolean {
   const shapeOf = (text: string) => text.replace(/\{[^}]*\}/g, '*')
   return route?.methods?.join() === method && shapeOf(route.path) === shapeOf(path)
@@ -66,7 +73,10 @@ function generalize(segment: string): string {
   return isPlain(segment) && !/^(?:\d+|[\da-f-]{20,})$/i.test(segment) ? segment : '*'
 }
 
-/** The route's own path, which has the names of its scope, and then the further segments of the request. */
+/**
+ * Extends a route's path with the further segments of the request. The route's own segments stay,
+ * because its scope refers to their placeholders.
+ */
 function narrowPath(path: string, segments: readonly string[]): string | undefined {
   if (segments[0] === '**') return path
   const head = splitPattern(path)
@@ -79,11 +89,14 @@ function rulesOf(route: Route, { observe }: Config): object {
   const rules = Object.entries(settingsOf(route)).filter(
     ([key]) => key !== 'path' && key !== 'methods',
   )
-  // With `--observe`, the mode comes from the flag, and must end with it.
+  // With `--observe`, the mode comes from the flag, and must not outlast it in the file.
   return { ...Object.fromEntries(rules), missingToken: 'pass', ...(observe && { mode: undefined }) }
 }
 
-/** The scopes of the routes, as patterns of `declare`. Undefined if those would spell a scope differently. */
+/**
+ * The scopes of the routes, as patterns of `declare`. Undefined if those would spell a scope
+ * differently.
+ */
 function patternsOf(routes: readonly Route[]): string[] | undefined {
   if (routes.length > MAX_SUGGESTIONS || routes.some((route) => route.caseInsensitive))
     return undefined

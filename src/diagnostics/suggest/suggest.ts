@@ -1,9 +1,12 @@
 /**
- * Suggests routes for writes that matched none. Pure, but it caches, because the page asks once a second.
+ * Suggests routes for writes that matched none. Pure, but it caches, because the page asks once a
+ * second.
  *
- * Paths do not tell which writes belong together, so no suggestion is known to be right. There is either a scope for
- * each id or one scope for everything, and never both: `POST /silences` and `DELETE /silence/17` change one resource.
- * Configured routes keep their scopes if they can, because a new name begins a new mark.
+ * Paths do not tell which writes belong together, so no suggestion is known to be right. The routes
+ * use either a scope for each id or one scope for everything. They never mix the two, because
+ * different paths can lead to the same data: `POST /silences` and `DELETE /silence/17` change one
+ * resource. Configured routes keep their scopes if they can, because a renamed scope starts without
+ * a mark.
  */
 import { groupBy, unique } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
@@ -15,9 +18,9 @@ import { compileAlone, draft, MAX_SUGGESTIONS, toYaml, type DraftSettings } from
 import type { UnroutedWrite } from './writes.ts'
 
 interface Suggestions {
-  /** They belong at the end of `routes`, in this order. */
+  /** The routes to append to the setting `routes`, in this order. */
   readonly routes: readonly Suggestion[]
-  /** If the configured scopes cannot cover the writes: a route to replace all that fence. */
+  /** If the configured scopes cannot cover the writes: one route to replace all fencing routes. */
   readonly replacement?: Suggestion
   /** Writes that no route can accept. */
   readonly unroutable: readonly { readonly write: UnroutedWrite; readonly detail: string }[]
@@ -25,7 +28,9 @@ interface Suggestions {
 
 const EVERYTHING = { path: '/**' }
 
-/** `writes` must match no route of `config`. The first call with a configuration indexes its routes. */
+/**
+ * `writes` must match no route of `config`. The first call with a configuration indexes its routes.
+ */
 export function suggestRoutes(writes: readonly UnroutedWrite[], config: Config): Suggestions {
   const resolve = compileAlone(toYaml([draft('wide', EVERYTHING)]))
   const unroutable = writes.flatMap((write) => {
@@ -64,7 +69,7 @@ export function suggestRoutes(writes: readonly UnroutedWrite[], config: Config):
   return { routes: [], replacement: { ...replacement, scope: '/' }, unroutable }
 }
 
-/** If the workers name all scopes, they can do so for the other paths, too. */
+/** If all scopes are declared, workers can declare the same names for the other paths too. */
 function keepDeclared({ fencing }: Summary): DraftSettings | undefined {
   const [first] = fencing
   if (first === undefined || fencing.some(({ scope }) => scope !== undefined)) return undefined
@@ -83,7 +88,10 @@ function keepOnlyScope({ fencing, allow }: Summary): DraftSettings | undefined {
   return { ...likeRoute(first, EVERYTHING.path), allow }
 }
 
-/** `drafts` has a route for each write. Returns the distinct ones, if they accept all writes. */
+/**
+ * Returns the distinct drafts, if they are not too many and accept all writes. `drafts` contains
+ * one route for each write.
+ */
 function verify(
   drafts: readonly Suggestion[],
   writes: readonly UnroutedWrite[],

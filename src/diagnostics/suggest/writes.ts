@@ -5,19 +5,24 @@ import { readPath } from '../../http/target.ts'
 
 export interface UnroutedWrite {
   readonly method: string
-  /** As received, without the query. At most 300 characters, and one example for each path shape. */
+  /**
+   * As received, without the query. At most 300 characters, and one example for each path shape.
+   */
   readonly path: string
   readonly isUpgrade: boolean
 }
 
 export const MAX_CACHED_WRITES = 1000
 
-/** An upgrade, or a GET that names another method in a header. */
+/** True for an upgrade, and for a GET that specifies another method in a header. */
 export function hasUnknownMethod({ method, isUpgrade }: UnroutedWrite): boolean {
   return isUpgrade || READS.has(method)
 }
 
-/** Only such a segment gets from a client's path into a pattern. It has no meaning there or in YAML. */
+/**
+ * Whether a segment of a client's path may be copied into a pattern. A plain segment has no special
+ * meaning there or in YAML.
+ */
 export function isPlain(segment: string): boolean {
   return /^[\w.~@:-]*[\w~-]$/.test(segment) && !segment.startsWith(':')
 }

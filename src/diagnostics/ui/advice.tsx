@@ -34,7 +34,7 @@ export function AdviceList({ advice }: { advice: readonly Advice[] }) {
   )
 }
 
-/** The text around the action states risks, so it is not faint like the background in `why`. */
+/** Shows the action in bold. The text around it states risks, so it is not dimmed as `why` is. */
 function Step({ what }: { what: string }) {
   const { before, action, after } = splitAction(what)
   return (
@@ -53,7 +53,7 @@ export function Command({ command }: { command: string }) {
     try {
       await navigator.clipboard.writeText(text)
     } catch {
-      // The browser does not allow it. The text can still be selected.
+      // The browser denies access to the clipboard. The text can still be selected.
       return
     }
     setCopied(true)

@@ -10,8 +10,8 @@ const GLIDE_MS = 1_000
 const still = matchMedia('(prefers-reduced-motion: reduce)')
 
 /**
- * Animates to a new view in one second, about the polling interval. Skips the animation if it would be invisible,
- * or if the user prefers reduced motion.
+ * Animates to a new view in one second, about the polling interval. Skips the animation if it would
+ * be invisible, or if the user prefers reduced motion.
  */
 export function useGlide(target: View, width: number): View {
   const [view, setView] = useState(target)

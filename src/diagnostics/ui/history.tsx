@@ -1,4 +1,4 @@
-/** The history of one scope, in the lines of `fencing-proxy history`. */
+/** The history of one scope, with the same lines as `fencing-proxy history`. */
 import { useState } from 'preact/hooks'
 import { historyLinesOf, type HistoryLine } from '../diagnosis/history-lines.ts'
 import type { HistoryEntry } from '../history/history.ts'

@@ -19,7 +19,7 @@ export interface Scale extends View {
 interface RowProps {
   readonly lane: Lane
   readonly scale: Scale
-  /** For texts. That of `scale` lags behind while it is animated. */
+  /** The current time, for texts. `scale.now` lags behind during an animation. */
   readonly now: number
   readonly isFirst: boolean
 }
@@ -45,7 +45,10 @@ export function LaneRow({ lane, scale, now, isFirst }: RowProps) {
   )
 }
 
-/** Names the end of the bar. If that delays nobody, refused writes matter more. */
+/**
+ * Describes the lane's last state. If that state delays nobody, shows the number of refused writes
+ * instead, if there are any.
+ */
 function Note({ lane: { spans, dots }, now }: { lane: Lane; now: number }) {
   const last = spans.at(-1)
   const state = last && last.is !== 'owns' && `${LABELS[last.is]} for ${duration(now - last.from)}`
@@ -99,7 +102,8 @@ function Bar({ lane: { spans, dots, unblockedBy }, scale }: { lane: Lane; scale:
 
 function Part({ span: { is, from, to }, scale }: { span: Span; scale: Scale }) {
   const { now, x } = scale
-  // The last write before a silence is within the bar, not on its edge.
+  // Extends an `owns` span into the following `quiet` span, so that the last write is drawn within
+  // the bar, not on its edge.
   const left = Math.max(0, x(from) + (is === 'quiet' ? 3 : 0))
   const right = Math.min(x(Math.min(to, now)) + (is === 'owns' ? 3 : 0), x(now), scale.width)
   // Outlines are drawn on both sides of an edge.

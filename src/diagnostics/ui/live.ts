@@ -34,8 +34,8 @@ export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
 }
 
 /**
- * Polls until the page is closed, and pauses while it is hidden. `choose` selects the scope to read. Returns a
- * function that polls at once.
+ * Polls until the page is closed, and pauses while it is hidden. `choose` selects the scope to
+ * read. Returns a function that polls at once.
  */
 export function follow(
   choose: (overview: Overview) => string | undefined,

@@ -1,4 +1,6 @@
-/** The web UI: the overall status, the scopes that need attention, and the diagnosis of one scope. */
+/**
+ * The web UI: the overall status, the scopes that need attention, and the diagnosis of one scope.
+ */
 import { render } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Overview } from '../views.ts'
@@ -76,7 +78,8 @@ function Page() {
   const view = found === undefined || 'detail' in found ? undefined : found
   const steps = responses && status && stepsOf(responses.overview, status.advice, view)
   const deployment = status && <Deployment status={status} />
-  // What the reader has asked for, or what the headline speaks of, comes first.
+  // The scopes come before the deployment if the reader has chosen one, or if the headline is about
+  // scopes.
   const isAboutScopes = chosen !== undefined || 'scopes' in (responses?.overview.findings[0] ?? {})
 
   return (

@@ -11,7 +11,10 @@ const APART = 0.12
 /** The weight of an event relative to the next newer one. */
 const FADING = 0.85
 const SHORTEST_MS = 10_000
-/** Lengths go up in steps, so that the timeline stands still while `now` moves on. */
+/**
+ * The range's length grows by this factor at a time, so that the timeline stands still while `now`
+ * advances.
+ */
 const STEP = 1.15
 /** The margin before the first event. */
 const BEFORE_PX = 48
@@ -57,8 +60,8 @@ function isBefore({ spans, dots }: Lane, { from }: Range): boolean {
 }
 
 /**
- * Picks the range that best separates the important events. An owner from hours ago must not compress the last
- * minute, and a short incident long ago must not shrink to a dot.
+ * Picks the range that best separates the important events. An owner from hours ago must not
+ * compress the last minute, and a short incident long ago must not shrink to a dot.
  */
 function rangeOf(lanes: readonly Lane[], now: number, width: number): Range {
   const events = inOrder([...lanes.flatMap(eventsOf).filter((at) => at < now), now])

@@ -3,7 +3,7 @@ import type { Headline } from '../status/headline.ts'
 /** `unknown`: the proxy does not respond. */
 export type State = Headline['severity'] | 'unknown'
 
-/** Each state has a shape of its own, so that it can be told without colours. */
+/** Each state has a shape of its own, so that it can be recognized without colours. */
 const SIGNS: Readonly<Record<State, { label: string; shape: string; symbol: string }>> = {
   note: {
     label: 'Healthy',

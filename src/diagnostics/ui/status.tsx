@@ -19,7 +19,7 @@ export function Statements({ statements }: { statements: readonly Statement[] })
   ))
 }
 
-/** What only `status --verbose` prints. */
+/** The detail that `status` prints only with `--verbose`. */
 export function Detail({ text }: { text: string | undefined }) {
   if (text === undefined) return null
   return (

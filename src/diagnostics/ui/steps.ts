@@ -6,15 +6,15 @@ import { firstRemedy, type Advice } from '../remedies/advice.ts'
 import type { Overview, ScopeView } from '../views.ts'
 
 export interface Steps {
-  /** For the most urgent of the scopes that the headline is about. */
+  /** The advice for the most urgent of the scopes that the headline is about. */
   readonly first?: { readonly scope: string; readonly advice: readonly Advice[] } | undefined
-  /** For the whole deployment. */
+  /** The advice for the whole deployment. */
   readonly general: readonly Advice[]
 }
 
 /**
- * The steps under the headline. They are the same whichever scope is selected, so that a click does not move the list
- * of scopes. `selected` only replaces the overview's copy of that scope.
+ * The steps under the headline. They are the same whichever scope is selected, so that a click does
+ * not move the list of scopes. `selected` only replaces the overview's copy of that scope.
  */
 export function stepsOf(
   overview: Overview,
@@ -34,8 +34,8 @@ export function stepsOf(
 }
 
 /**
- * The advice for `scope` that is not under the headline. The steps for another scope do not count: of two choices, only
- * the risky one might be left.
+ * The advice for `scope` that is not under the headline. Steps that are printed there for another
+ * scope are repeated. Otherwise only the risky one of two choices might remain.
  */
 export function remainingSteps(
   scope: string,
@@ -46,8 +46,8 @@ export function remainingSteps(
 }
 
 /**
- * Keeps or drops each remedy as a whole. One step with the same words is enough, because a finding's senders and commands
- * are those for all scopes.
+ * Removes the remedies that are already printed, each as a whole. One step with the same text is
+ * enough for a match, because the senders and commands of a finding cover all scopes.
  */
 function without(advice: readonly Advice[], printed: readonly Advice[]): Advice[] {
   if (advice.length === 0) return []
@@ -56,7 +56,10 @@ function without(advice: readonly Advice[], printed: readonly Advice[]): Advice[
   return [...(isPrinted ? [] : remedy), ...without(advice.slice(remedy.length), printed)]
 }
 
-/** The action is the first sentence that is not a question. It includes its condition, such as "Only if …". */
+/**
+ * The action is the first sentence that is not a question. It includes its condition, such as "Only
+ * if …".
+ */
 export function splitAction(what: string): { before: string; action: string; after: string } {
   const sentences = what.split(/(?<=[.?] )/)
   const index = sentences.findIndex((sentence) => !sentence.endsWith('? '))
