@@ -11,11 +11,12 @@ export interface Backup {
 }
 
 /**
- * Copies the store to a file in `folder`, and opens it for reading. The file is unlinked at once, so nothing is
- * left behind if the reader fails. Rejects with a `StoreError`.
+ * Copies the store to a file in `folder`, and opens it for reading. The file is unlinked at once,
+ * so nothing is left behind if the reader fails. Rejects with a `StoreError`.
  */
 export async function createBackup(store: EmbeddedStore, folder: string): Promise<Backup> {
-  // A relative path leads nowhere once the working directory is deleted. The absolute one has the new admin socket.
+  // A relative path fails once the working directory is deleted. The absolute path then still
+  // works, because the admin socket was reopened there.
   const found = await access(folder).then(
     () => folder,
     () => resolve(folder),
@@ -32,7 +33,9 @@ export async function createBackup(store: EmbeddedStore, folder: string): Promis
   return { size, content: file.createReadStream() }
 }
 
-/** Removes the copies that a crash left behind. The caller must be the only user of the directory. */
+/**
+ * Removes the copies that a crash left behind. The caller must be the only user of the directory.
+ */
 export async function removeStaleBackups(folder: string): Promise<void> {
   const left = (await readdir(folder)).filter((name) => name.startsWith(PREFIX))
   for (const name of left) await rm(join(folder, name), { force: true })

@@ -20,10 +20,10 @@ export interface AdminDependencies extends Replicas {
   readonly routes: () => Routes
   readonly invocation: Invocation | undefined
   readonly store: Store
-  /** As ISO 8601, if this process has created the store. */
+  /** When the store was created, as ISO 8601. Undefined unless this process created it. */
   readonly storeCreatedAt: () => string | undefined
   readonly replica: Replica
-  /** The scopes that routes can make. */
+  /** The scopes that the routes can produce, or allow in `declare`. */
   readonly leasable: LeasableScopes
   readonly pruner: Pruner
   readonly metrics: Metrics
@@ -31,7 +31,7 @@ export interface AdminDependencies extends Replicas {
   readonly conditions: Conditions
   readonly clock: Clock
   readonly stopping: () => boolean
-  /** Whether a stop wants load balancers to send nothing more. */
+  /** Whether the proxy is stopping, and load balancers should send it no more requests. */
   readonly unready: () => boolean
   /** Whether the data port accepts connections. */
   readonly listening: () => boolean

@@ -9,8 +9,8 @@ import { ListenError, listen } from '../http/net/sockets.ts'
 import { shortSocketPath } from './socket-path.ts'
 
 /**
- * The two listeners of the admin API: the admin port, and a Unix socket that only the proxy's user can open. Only
- * requests on the socket may change state.
+ * The two listeners of the admin API: the admin port, and a Unix socket that only the proxy's user
+ * can open. Only requests on the socket may change state.
  */
 export class AdminListeners {
   readonly port: Server
@@ -38,7 +38,7 @@ export class AdminListeners {
     await makeFolder(resolve(folder)).catch((error: unknown) => {
       throw new ListenError(`cannot create the directory ${folder} (${messageOf(error)})`)
     })
-    // A slow disk may respond only after the stop, when the next process needs the path.
+    // On a slow disk, the proxy may have stopped by now, and the next process needs the path.
     if (!this.#isClosed) await this.#listenIn(folder, isAbsolute)
   }
 
@@ -63,7 +63,7 @@ export class AdminListeners {
     if (this.#path !== undefined && !(await isVacant(this.#path))) return true
     this.#path = undefined
     await closeServer(this.#socket)
-    // The working directory may have been deleted too.
+    // Uses the absolute path, because the working directory may have been deleted too.
     await this.openSocket(folder, { isAbsolute: true }).catch(() => undefined)
     return this.#socket.listening
   }

@@ -4,16 +4,19 @@ import { RequestHeaders } from '../http/headers.ts'
 import { authorityOf } from '../http/target.ts'
 
 /**
- * Whether a request comes from this machine, this Pod, or a forwarded port. A loopback connection does not prove
- * that, for three reasons.
+ * Whether a request comes from this machine, this Pod, or a forwarded port. A loopback connection
+ * does not prove that, for three reasons.
  *
- * A remote web page can point its own name to 127.0.0.1, and read responses through a local browser (DNS
- * rebinding). The browser still sends the page's host, so every host in the request must be loopback.
+ * A remote web page can point its own name to 127.0.0.1, and read responses through a local browser
+ * (DNS rebinding). The browser still sends the page's host, so every host in the request must be
+ * loopback.
  *
- * A local proxy may forward requests from anywhere, so requests with forwarding headers are rejected.
+ * A local proxy may forward requests from anywhere, so requests with forwarding headers are
+ * rejected.
  *
- * A remote page can also send requests to `localhost`. It cannot read the responses, but it can cause load.
- * Browsers label such requests (Fetch Metadata), and only navigations are accepted from other sites.
+ * A remote page can also send requests to `localhost`. It cannot read the responses, but it can
+ * cause load. Browsers label such requests (Fetch Metadata), and only navigations are accepted from
+ * other sites.
  */
 export function isLocalRequest(req: IncomingMessage): boolean {
   const { remoteAddress = '', localAddress = '' } = req.socket

@@ -27,7 +27,10 @@ const TYPES: Readonly<Record<string, string>> = {
   '.txt': 'text/plain; charset=utf-8',
 }
 
-/** The files of the page by the path of their URL. `/` is `index.html`. Empty if it was not built. */
+/**
+ * The files of the page by the path of their URL. `/` is `index.html`. Empty if the page was not
+ * built.
+ */
 export function readPage(folder: URL): ReadonlyMap<string, PageFile> {
   const files = new Map<string, PageFile>()
   for (const name of existsSync(folder) ? readdirSync(folder) : []) {

@@ -18,8 +18,8 @@ export interface ProbeResponse {
 /**
  * The probe and metrics endpoints, by path. They are open to every client of the admin port.
  *
- * Neither `/healthz` nor `/readyz` waits for the store. After a failed probe, Kubernetes stops routing to the API
- * or kills the proxy. Neither fixes a disk, and both would also stop reads.
+ * Neither `/healthz` nor `/readyz` waits for the store. After a failed probe, Kubernetes stops
+ * routing to the API or kills the proxy. Neither fixes a disk, and both would also stop reads.
  */
 export function createProbes(context: AdminContext): ReadonlyMap<string, Probe> {
   const { store, replica, metrics, unready, listening } = context
@@ -30,8 +30,9 @@ export function createProbes(context: AdminContext): ReadonlyMap<string, Probe> 
       () => {
         if (unready()) return json(503, { status: 'stopping' })
         if (!listening()) return json(503, { status: 'not listening' })
-        // A wrong address or password of a shared store has to stop a rollout while older replicas still work.
-        // While an SQLite store is locked, its clients belong to the proxy that has it.
+        // A wrong address or password for a shared store must stop a rollout while the older
+        // replicas still work. While an SQLite store is locked, clients must go to the proxy that
+        // holds the lock.
         if (!replica.status.hasBegun && (!isEmbedded(store) || store.isLocked === true)) {
           const reason = replica.status.lastError.message
           return json(503, { status: 'waiting for the store', reason })
@@ -65,7 +66,7 @@ export function problemOf({ stopping, replica, marks }: AdminContext): Trouble |
   return storeTroubleOf(replica, { code: isSlow ? 'slow' : 'error', text })
 }
 
-/** `ofRead`: why the last query of the admin API has failed, if it has. */
+/** What is wrong with the store, if anything. `ofRead` is why the admin API's last query failed. */
 export function storeTroubleOf(replica: Replica, ofRead?: Trouble): Trouble | undefined {
   const { hasBegun, lastError, silentMs } = replica.status
   if (!hasBegun || !replica.isValid) {
@@ -89,7 +90,7 @@ function codeOf(error: Error, hasBegun: boolean): TroubleCode {
   return error instanceof LockedError ? 'handover' : 'error'
 }
 
-/** The fields of a replica's report. */
+/** Converts the store's trouble to the fields of a replica's report. */
 export function reportStore(trouble: Trouble | undefined) {
   return { storeTrouble: trouble?.text, storeCode: trouble?.code }
 }

@@ -14,7 +14,7 @@ export interface PruneBody extends Omit<PruneRequest, 'external'> {
   readonly by: string
 }
 
-/** One line of the response to `POST /prune`. The last one has `done` or `error`. */
+/** One line of the response to `POST /prune`. The last line contains `done` or `error`. */
 export type PruneLine = PruneProgress | { readonly done: boolean } | { readonly error: string }
 
 /** Returns the lines of the response, or why nothing is pruned. */

@@ -21,7 +21,10 @@ export interface PrunerDependencies {
 /** How soon a new leader or a reloaded setting is noticed. */
 const CHECK_MS = 1_000
 
-/** Each pass reads all marks. With ten passes in `pruneAfter`, a mark stays at most a tenth longer. */
+/**
+ * How many passes run in each period of `pruneAfter`. Each pass reads all marks. With ten, a mark
+ * outlives `pruneAfter` by at most a tenth.
+ */
 const PASSES = 10
 const MAX_INTERVAL_MS = 6 * 3_600_000
 const MAX_RETRY_MS = 60_000
@@ -50,7 +53,10 @@ export class Pruner {
     this.#cancel?.()
   }
 
-  /** Like `prune`, with the metric and the log. `by` is the operator's system user. */
+  /**
+   * Like `prune`, but also updates the metric and logs the result. `by` is the operator's system
+   * user.
+   */
   async *run(request: PruneRequest, by?: string): AsyncGenerator<PruneProgress> {
     const { store, maxToken, metrics, log } = this.#deps
     let done: PruneProgress | undefined

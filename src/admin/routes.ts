@@ -43,8 +43,8 @@ import {
 import { MOST_ENTRIES, TROUBLE_HEADER, type Problem, type ScopeRow } from '../diagnostics/views.ts'
 
 /**
- * Routes that expose scopes, holders or clients serve only local requests. Routes that change state serve only the
- * socket.
+ * Routes that expose scopes, holders or clients serve only local requests. Routes that change state
+ * serve only the socket.
  */
 export async function createRoutes(
   context: AdminContext,
@@ -100,7 +100,10 @@ export async function createRoutes(
     }
   }
 
-  /** A name with a mark comes first, because the routes may allow it with and without a leading slash. */
+  /**
+   * Guesses which scope was meant. Prefers the name without its leading slash if that has a mark,
+   * because the routes may allow both spellings.
+   */
   const meantBy = async (named: string): Promise<string | undefined> => {
     const { response: rows } = await marks.read(named.startsWith('/') ? [named.slice(1)] : [])
     return rows?.has(named.slice(1)) === true ? named.slice(1) : leasable.meant(named)
@@ -128,7 +131,7 @@ export async function createRoutes(
     return noSuchScope(named, await meantBy(named), [...needs, ...refused])
   }
 
-  // For this machine.
+  // Routes for local requests.
 
   app.get('/overview', { onRequest: onlyHere, schema: PLAIN_GET }, (request) =>
     withLimit(request, () => overviewOf(context)),
@@ -163,7 +166,7 @@ export async function createRoutes(
     },
   )
 
-  // For the socket.
+  // Routes for the admin socket.
 
   const override = async (request: OverrideRequest, reply: FastifyReply) => {
     const decidesHere = context.config().leases === undefined || replica.isLeading
@@ -278,7 +281,7 @@ function toHistoryQuery({ event, since, before, ...query }: HistoryFilter): Hist
 const NO_MARK =
   'No mark is recorded for this scope. It has had no owner, or was pruned; "fencing-proxy history" lists refusals and former owners.'
 
-/** `known` has sentences about the scope's history. */
+/** `known` contains sentences about the scope's history. */
 function noSuchScope(
   named: string,
   meant: string | undefined,

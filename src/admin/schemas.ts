@@ -1,4 +1,7 @@
-/** The requests of the admin API. docs/reference/openapi.yaml is generated from them, and from `views.ts`. */
+/**
+ * The requests of the admin API. docs/reference/openapi.yaml is generated from them, and from
+ * `views.ts`.
+ */
 import type { preValidationHookHandler } from 'fastify'
 import { noteIgnored } from '../http/ignored-input.ts'
 import { invalid, NO_INPUT, objectSchema, openSchema } from '../http/json-api.ts'
@@ -34,7 +37,9 @@ export const HISTORY = {
   }),
 }
 
-/** An unknown event matches no entry. */
+/**
+ * Removes unknown events from the query, so that they match no entry instead of causing an error.
+ */
 export const dropUnknownEvents: preValidationHookHandler = (request, _reply, done) => {
   const query = request.query as { event?: string | string[] }
   if (query.event !== undefined) {
@@ -92,14 +97,21 @@ export const PRUNE = {
 
 export const RELOAD = { querystring: openSchema({}), body: openSchema({}) }
 
-/** Throws for the few times that the format `date-time` allows and `Date` does not, such as leap seconds. */
+/**
+ * Throws for the few times that the format `date-time` allows and `Date` does not, such as leap
+ * seconds.
+ */
 export function timeOf(key: string, value: string): number {
   const ms = Date.parse(value)
   if (Number.isNaN(ms)) throw invalid(`${key} must be a time such as 2026-01-31T12:00:00Z`)
   return ms
 }
 
-/** The validator turns numbers into text. But the token 1.10 has become 1.1 by then, and a large one is rounded. */
+/**
+ * Returns an error if the body contains a number that is not a safe integer. The validator converts
+ * numbers to strings, but JSON parsing has already turned the token 1.10 into 1.1, and rounded a
+ * large token.
+ */
 export function inexactNumberIn(body: unknown): Error | undefined {
   const isInexact = (value: unknown) => typeof value === 'number' && !Number.isSafeInteger(value)
   const [key] = Object.entries(body ?? {}).find(([, value]) => isInexact(value)) ?? []

@@ -18,7 +18,10 @@ import { createRoutes } from './routes.ts'
 export interface Admin {
   /** The admin port. */
   readonly server: Server
-  /** Opens the socket in the data directory. A failure is logged, and the proxy runs without the socket. */
+  /**
+   * Opens the socket in the data directory. A failure is logged, and the proxy runs without the
+   * socket.
+   */
   openSocket(): Promise<void>
   /** Opens the socket again if nobody listens at its path. Returns false if that has failed. */
   reopenSocket(): Promise<boolean>
@@ -90,7 +93,7 @@ const NO_COMMANDS =
 
 /** A disk that hangs counts as not writable. */
 function isWritable(folder: string, clock: Clock): Promise<boolean> {
-  // The slash makes it fail for a file.
+  // The trailing slash makes the check fail if `folder` is a file.
   const checked = access(`${folder}/`, constants.W_OK | constants.X_OK).then(
     () => true,
     () => false,

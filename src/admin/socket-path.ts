@@ -4,7 +4,9 @@ import { relative, resolve } from 'node:path'
 /** The admin socket's name in the data directory. */
 export const SOCKET = 'admin.sock'
 
-/** The kernel's limit for the path of a socket. Some Node versions truncate a longer one in silence. */
+/**
+ * The kernel's limit for the path of a socket. Some Node versions silently truncate a longer path.
+ */
 const MAX_BYTES = process.platform === 'linux' ? 107 : 103
 
 const DESCRIPTORS = '/proc/self/fd'
@@ -15,11 +17,15 @@ export interface ShortPath {
   release(): void
 }
 
-/** A path to the admin socket that fits the kernel's limit. Throws if there is none, or the directory cannot be opened. */
+/**
+ * A path to the admin socket that fits the kernel's limit. Throws if there is none, or the
+ * directory cannot be opened.
+ */
 export function shortSocketPath(folder: string, { isAbsolute = false } = {}): ShortPath {
   const absolute = resolve(folder, SOCKET)
   const nearby = `./${relative(process.cwd(), absolute)}`
-  // The shorter one comes first, because this user may be unable to enter the parents of the working directory.
+  // Prefers the shorter path, because this user may be unable to enter the parents of the working
+  // directory.
   const isShorter = Buffer.byteLength(nearby) < Buffer.byteLength(absolute)
   const path = isShorter && !isAbsolute ? nearby : absolute
   if (Buffer.byteLength(path) <= MAX_BYTES) return { path, release: () => undefined }

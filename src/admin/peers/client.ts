@@ -42,13 +42,19 @@ type PeerResponse<Q extends keyof Replies> = Awaited<ReturnType<Replies[Q]>>
 /** How long a query waits for other replicas. */
 const RESPONSE_TIMEOUT_MS = 900
 
-/** How long a replica is skipped after a timeout. A view makes several queries in a row, and each would wait. */
+/**
+ * How long a replica is skipped after a timeout. A view makes several queries in a row, and each
+ * would wait.
+ */
 const BACKOFF_MS = 1_000
 
 /** An override may have to wait for the store. */
 const DONE_WITHIN_MS = 7_000
 
-/** Queries this replica and, if the store is shared, all others. Rejects only if the local query fails. */
+/**
+ * Queries this replica and, if the store is shared, all others. Rejects only if the local query
+ * fails.
+ */
 export async function askAll<Q extends keyof Replies>(
   { local, others }: Replicas,
   operation: Q,
@@ -65,7 +71,7 @@ export class PeerClient {
   readonly #replica: Addresses
   readonly #seals: Seals
   readonly #agent = new ReplicaAgent()
-  /** By address: when it may be asked again. */
+  /** By address: when a replica that has timed out may be asked again. */
   readonly #silent = new Map<string, number>()
 
   constructor(replica: Addresses, seals: Seals) {
@@ -123,7 +129,7 @@ export class PeerClient {
     withinMs: number,
   ): Promise<{ answer?: unknown; trouble?: string }> {
     // The request outlives the wait. Aborting it would close the connection, and a distant replica
-    // responds in time only on one that is open already.
+    // responds in time only over a connection that is already open.
     const signal = AbortSignal.timeout(DONE_WITHIN_MS)
     let timer: NodeJS.Timeout | undefined
     const silence = new Promise<{ trouble: string }>((resolve) => {

@@ -11,13 +11,14 @@ import { ignoreStoreError } from '../../core/store/store.ts'
 import type { Replies } from './local.ts'
 
 /**
- * Serves admin requests from other replicas, on the data port. An operator queries any replica, which queries the
- * others.
+ * Serves admin requests from other replicas, on the data port. An operator queries any replica,
+ * which queries the others.
  *
- * A request is a POST to `/_fencing/replicas/{operation}` with this header: `ID~DIGEST~SIGNATURE`. The signature
- * uses the replicas' shared key. It covers the path, the id, the body's digest and the target address, so it is
- * invalid elsewhere. The id begins with a timestamp, and an override is accepted only once. The response is signed
- * too, because another process may have the address by now.
+ * A request is a POST to `/_fencing/replicas/{operation}` with this header: `ID~DIGEST~SIGNATURE`.
+ * The signature uses the replicas' shared key. It covers the path, the id, the body's digest and
+ * the target address, so it is invalid elsewhere. The id begins with a timestamp, and an override
+ * is accepted only once. The response is signed too, because another process may have the address
+ * by now.
  */
 export const PEER_REQUEST_HEADER = 'fencing-replica'
 
@@ -32,8 +33,9 @@ const WITHIN_MS = 1_000
 const OPERATIONS: readonly (keyof Replies)[] = ['find', 'read', 'history', 'recall', 'override']
 
 /**
- * `report` travels as a `recall` of no scopes. A replica of 0.2.0 or before responds to that with an empty list. It
- * would log a warning for an unknown operation, on each poll of the page.
+ * A `report` request is sent as a `recall` of no scopes, to which a replica of 0.2.0 or before
+ * responds with an empty list. For an unknown operation, such a replica would log a warning on each
+ * poll of the page.
  */
 export const REPORT_AS_RECALL = { scopes: [], limit: 0, report: true }
 
@@ -75,8 +77,8 @@ export class PeerEndpoint implements Endpoint {
     if (method !== 'POST' || operation === undefined || !isRecent(id)) return false
     const values = signedValues(url, id, this.#replica.address, digest)
     if (!(await this.#isProven(signature, values))) return false
-    // Only overrides need replay protection. Anyone who can replay a query has already seen its response, and
-    // there may be thousands of queries per second.
+    // Only overrides need replay protection. Anyone who can replay a query has already seen its
+    // response, and there may be thousands of queries per second.
     if (operation === 'override' && !this.#seen.add(id)) return false
 
     const body = await this.#read(req)
@@ -103,12 +105,12 @@ export class PeerEndpoint implements Endpoint {
   }
 
   #read(req: IncomingMessage): Promise<string | undefined> {
-    // It rejects if the other replica has disconnected.
+    // `text` rejects if the other replica has disconnected.
     const reading = text(req).catch(() => undefined)
     return resultWithin(this.#clock, WITHIN_MS, reading, undefined)
   }
 
-  /** As JSON: `{ answer }`, or `{ trouble }` if there is none. */
+  /** Runs the operation, and returns JSON: `{ answer }`, or `{ trouble }` if the history fails. */
   async #reply(operation: keyof Replies, args: unknown): Promise<string> {
     // The request is signed by a replica, so its types are trusted.
     const reply = this.#replies[operation] as (args: unknown) => unknown
@@ -144,7 +146,9 @@ export function signedValues(
   return [url, id, address ?? '', digest]
 }
 
-/** Remembers each id for longer than it is valid. Only operators send overrides, so there are few. */
+/**
+ * Remembers each id for longer than it is valid. Only operators send overrides, so there are few.
+ */
 class SeenIds {
   readonly #clock: Clock
   #young = new Set<string>()
@@ -155,7 +159,7 @@ class SeenIds {
     this.#clock = clock
   }
 
-  /** Returns false if the id was there before. */
+  /** Returns false if the id was seen before. */
   add(id: string): boolean {
     const now = this.#clock.now()
     if (now - this.#since > 2 * VALID_MS) {

@@ -13,14 +13,19 @@ export interface Live extends Pick<
   ScopeView,
   'scope' | 'asking' | 'writes' | 'waits' | 'settling' | 'settlingElsewhereUntil'
 > {
-  /** The highest token among them. The mark may be higher. */
+  /** The highest token of the writes and the lease. The mark may be higher. */
   readonly newest: string | undefined
   readonly lease?: LeaseView
 }
 
 /** A search of the scopes in memory. */
 export interface Search {
-  /** `busy`: has a waiting client, or a settling or unanswered write. `waiting`: has a waiting client. `held`: is leased. */
+  /**
+   * Which scopes to find.
+   * - `busy`: those with a waiting client, or with a settling or unanswered write.
+   * - `waiting`: those with a waiting client.
+   * - `held`: those with a lease.
+   */
   readonly which: 'busy' | 'waiting' | 'held'
   readonly prefix: string
   /** Only scopes that come after this one. */
@@ -34,8 +39,8 @@ export interface Search {
 const LONG_MS = 5_000
 
 /**
- * The same limit as in the history. Thousands of clients may wait, each with a 16 KiB path, and the web UI polls
- * every second.
+ * Paths are truncated to the same length as in the history. Thousands of clients may wait, each
+ * with a 16 KiB path, and the web UI polls every second.
  */
 const MAX_PATH = 300
 
@@ -46,7 +51,7 @@ export interface LiveSources {
   readonly clock: Clock
 }
 
-/** The first `limit` scopes in their order. */
+/** Returns the first `limit` matching scopes, sorted by `compareScopes`. */
 export function findLive(
   sources: LiveSources,
   { which, prefix, after, text, limit }: Search,
@@ -157,7 +162,7 @@ function describeWrite({ barrier, clock }: LiveSources, write: Write, since: num
   ]
 }
 
-/** If only another scope keeps a write waiting: its part there. */
+/** If a write is blocked only in another of its scopes, returns its part in that scope. */
 function blockedPartOf(barrier: Barrier, write: Write): Write | undefined {
   const isBlocked = (part: Write) => barrier.check(part) === 'blocked'
   return isBlocked(write) ? undefined : write.parts?.find(isBlocked)
@@ -168,7 +173,10 @@ function timeOf(clock: Clock, at: number): string {
   return new Date(Date.now() + at - clock.now()).toISOString()
 }
 
-/** The owner's WebSockets, uploads and streams are ordinary work. Thousands of them must not displace the waits. */
+/**
+ * True if the upstream is silent, or a newer owner has overtaken the write. The owner's WebSockets,
+ * uploads and streams are normal, and thousands of them must not displace the scopes with waits.
+ */
 function mayNeedAttention({ exchange, overtakenBy }: Write): boolean {
   return exchange?.silentSince !== undefined || overtakenBy !== undefined
 }
@@ -183,7 +191,9 @@ export function compareScopes(a: string, b: string): number {
   return a.length - b.length
 }
 
-/** In UTF-16, surrogates stand for the highest code points, but lie below some others. */
+/**
+ * Ranks surrogates last. They encode the highest code points, but are not the highest UTF-16 units.
+ */
 function rank(unit: number): number {
   return unit >= 0xd800 && unit < 0xe000 ? unit + 0x10000 : unit
 }

@@ -11,24 +11,26 @@ import { findLive, readLive, type Live, type LiveSources, type Search } from './
 import type { Problem, Raised } from '../../diagnostics/views.ts'
 
 /**
- * The operations that a replica offers to its own admin API and to other replicas. All arguments and results are
- * JSON values.
+ * The operations that a replica offers to its own admin API and to other replicas. All arguments
+ * and results are JSON values.
  */
 export interface Replies {
-  /** Scopes that are in its memory. */
+  /** Searches the scopes in the replica's memory. */
   find: (search: Search) => string[]
   /** The state of these scopes. Omits idle ones. */
   read: (scopes: readonly string[]) => Live[]
   history: (query: HistoryQuery) => Promise<HistoryEntry[]>
   /** The newest entries of several scopes. Returns a partial result after a short timeout. */
   recall: (what: { scopes: readonly string[]; limit: number }) => Promise<HistoryEntry[]>
-  /** Its records, and what is wrong with it. */
+  /** The replica's records, and its current problems. */
   report: (nothing: undefined) => Promise<ReplicaReport>
-  /** Does not forward the request to the leader. */
+  /** Runs the override at this replica, without forwarding it to the leader. */
   override: (request: OverrideRequest) => Promise<Raised | Problem>
 }
 
-/** The history's disk may hang. This must be shorter than the response timeout of other replicas. */
+/**
+ * The history's disk may hang. This must be shorter than the response timeout of other replicas.
+ */
 const HISTORY_WITHIN_MS = 800
 const RECALL_WITHIN_MS = 500
 

@@ -11,8 +11,8 @@ import type { ReplicaView, ScopeRow, ScopeView, WriteView } from '../../diagnost
 import { readable } from '../../diagnostics/words.ts'
 
 /**
- * One view for each scope of which anything is known. `rows` is undefined if the store does not respond. Then the
- * marks are the highest tokens that replicas have in memory.
+ * One view for each scope of which anything is known. `rows` is undefined if the store does not
+ * respond. Then the marks are the highest tokens that replicas have in memory.
  */
 export function viewsOf(
   scopes: readonly string[],
@@ -76,7 +76,6 @@ function latest(times: readonly string[]): string | undefined {
   return times.toSorted().at(-1)
 }
 
-/** Reduces a view to a list row. */
 export function rowOf(view: ScopeView): ScopeRow {
   const { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil } = view
   return { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil }
@@ -98,7 +97,10 @@ export function historyOf(replies: readonly Reply<readonly HistoryEntry[]>[]): H
   )
 }
 
-/** Adds holder names to writes with a verified token, from the lease events of that token among `known`. */
+/**
+ * Adds holder names to writes with a verified token, from the lease events of that token among
+ * `known`.
+ */
 export function withHolders(
   entries: readonly HistoryEntry[],
   known: readonly HistoryEntry[] = entries,
@@ -130,7 +132,9 @@ export function troublesOf(replicas: readonly ReplicaView[]): string[] {
   )
 }
 
-/** A replica's own error is a whole clause. */
+/**
+ * Makes the trouble fit after "the replica X". An error that a replica reports is a whole clause.
+ */
 function asPredicate(trouble: string): string {
   return /^(the|there) /.test(trouble) ? `reports that ${trouble}` : trouble
 }

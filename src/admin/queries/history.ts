@@ -1,4 +1,7 @@
-/** Searches the histories of all replicas for an operator, who needs holders' names and must know what is missing. */
+/**
+ * Searches the histories of all replicas for an operator. Adds the names of the holders, and
+ * reports why entries may be missing.
+ */
 import {
   HistoryError,
   type HistoryEntry,
@@ -14,11 +17,13 @@ interface Found {
   readonly troubles: readonly string[]
 }
 
-/** How many grants are read at a time, and for how long more are read. */
+/** How many grants one query returns, and the time limit for further queries. */
 const MAX_GRANTS = 1_000
 const GRANTS_WITHIN_MS = 500
 
-/** The leader records a grant by its own clock, which may be ahead of that of the writer's replica. */
+/**
+ * The leader records a grant by its own clock, which may be ahead of that of the writer's replica.
+ */
 const CLOCK_SKEW_MS = 60_000
 
 /** Rejects with a `HistoryError` if this replica's own history cannot be read. */
@@ -36,7 +41,9 @@ export function trySearchHistory(replicas: Replicas, query: HistoryQuery): Promi
   })
 }
 
-/** A filter or a limit may have left out the lease events that name the holders. */
+/**
+ * Looks up the missing holders, because a filter or a limit may have left out their lease events.
+ */
 async function addHolders(replicas: Replicas, entries: HistoryEntry[]): Promise<HistoryEntry[]> {
   const deadline = performance.now() + GRANTS_WITHIN_MS
   const nameless = entries.filter(lacksHolder)
@@ -44,7 +51,8 @@ async function addHolders(replicas: Replicas, entries: HistoryEntry[]): Promise<
   const grants = await findGrants(replicas, nameless)
   let named = withHolders(entries, grants)
   if (grants.length < MAX_GRANTS) return named
-  // The grants of other scopes, or later ones, have displaced some.
+  // The result was full, so later grants or those of other scopes may have displaced some. Queries
+  // each remaining scope separately.
   for (const scope of new Set(named.filter(lacksHolder).map(({ scope }) => scope))) {
     if (performance.now() > deadline) break
     const ofScope = named.filter((entry) => entry.scope === scope && lacksHolder(entry))

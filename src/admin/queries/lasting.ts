@@ -1,12 +1,16 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Failure } from '../../diagnostics/findings/topics/sources.ts'
 
-/** A failed check is repeated this often, so that its duration is known when somebody asks for the status. */
+/**
+ * A failed check is repeated this often, so that its duration is known when somebody asks for the
+ * status.
+ */
 const LOOK_AGAIN_MS = 3_000
 
 /**
- * Finds out which failures go on. Nobody may ask for the status again for hours, and two failed looks that far apart
- * prove nothing. So after a failure it has the sources checked again, until that has ended or has lasted.
+ * Finds out which failures persist. Nobody may ask for the status again for hours, and two failed
+ * checks that far apart prove nothing. So after a failure, this class repeats the check until the
+ * failure has ended or has lasted for its `toleratedMs`.
  */
 export class LastingFailures {
   readonly #clock: Clock
@@ -18,7 +22,10 @@ export class LastingFailures {
     this.#clock = clock
   }
 
-  /** Takes all failures of one look, and returns the keys of those that have lasted. `lookAgain` must call this again. */
+  /**
+   * Takes all failures of one check, and returns the keys of those that have lasted for their
+   * `toleratedMs`. `lookAgain` must repeat the check, and call this method again.
+   */
   note(failures: readonly Failure[], lookAgain: () => void): ReadonlySet<string> {
     const now = this.#clock.now()
     const timed = failures.filter(({ toleratedMs }) => toleratedMs < Infinity)

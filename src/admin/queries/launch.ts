@@ -40,7 +40,10 @@ function storeFlagsOf(file: string | undefined, { store, data }: Config): string
   return isInData ? [...flags, '--data', resolve(data)] : flags
 }
 
-/** `run` cannot use a Unix socket, so only the user knows the URL in front of one. */
+/**
+ * The URL for `run`. If the proxy listens on a Unix socket, which `run` cannot use, returns a
+ * placeholder: only the user knows the URL in front of that socket.
+ */
 function localUrlOf({ listen, tls }: Config): string {
   if ('path' in listen) return 'URL'
   const host = /^[0.:]+$/.test(listen.host) ? '127.0.0.1' : listen.host

@@ -8,8 +8,8 @@ export type StoreResult<T> =
   | { readonly response?: undefined; readonly trouble: string }
 
 /**
- * Reads marks for the admin API. Operators need it most during failures, such as a hanging disk. So queries have a
- * short timeout, and none is sent while an earlier one is overdue.
+ * Reads marks for the admin API. Operators need it most during failures, such as a hanging disk. So
+ * queries have a short timeout, and none is sent while an earlier one is overdue.
  */
 export class Marks {
   readonly #store: Store
@@ -34,7 +34,7 @@ export class Marks {
     return this.#problem === SILENT
   }
 
-  /** The marks of these scopes, as far as they have any. */
+  /** Reads the marks of these scopes. Omits scopes without a mark. */
   async read(scopes: readonly string[]): Promise<StoreResult<ReadonlyMap<string, MarkRow>>> {
     if (scopes.length === 0) return { response: new Map() }
     return this.#ask(async () => {
@@ -43,12 +43,15 @@ export class Marks {
     })
   }
 
-  /** As `Store.list`. */
+  /** See `Store.list`. */
   list(prefix: string, after: string | undefined, limit: number): Promise<StoreResult<MarkRow[]>> {
     return this.#ask(() => this.#store.list(prefix, after, limit))
   }
 
-  /** The generation that `store resume` has set. Undefined if there is none, or if the store does not respond. */
+  /**
+   * The generation that `store resume` has set. Undefined if there is none, or if the store does
+   * not respond.
+   */
   async lowestGeneration(): Promise<bigint | undefined> {
     const { response } = await this.#ask(() => this.#store.maintenance.status())
     return response?.floor === undefined ? undefined : splitToken(response.floor).generation

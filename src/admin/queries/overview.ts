@@ -29,7 +29,9 @@ import { viewScopes } from './scopes.ts'
 /** Enough history for a diagnosis to name a scope's owners. */
 const ENTRIES = 30
 
-/** Telling a wrong mark from stale workers takes more history, so only a few scopes are examined. */
+/**
+ * Telling a wrong mark from stale workers takes more history, so only a few scopes are examined.
+ */
 const MAX_SUSPECTS = 10
 const SUSPECT_ENTRIES = 200
 
@@ -38,7 +40,10 @@ const LATELY_MS = 2 * 60_000
 
 const RECENT_MS = 60 * 60_000
 
-/** The overall status, and the scopes that need attention. Resolves within two seconds, whatever hangs. */
+/**
+ * The overall status, and the scopes that need attention. Resolves within two seconds, whatever
+ * hangs.
+ */
 export async function overviewOf(context: AdminContext): Promise<Overview> {
   const { marks, replica, invocation, failures, log } = context
   const [total, active, reported, lately] = await Promise.all([
@@ -123,7 +128,10 @@ function isRecent({ until }: HistoryEntry, now: number): boolean {
 
 type Lately = Awaited<ReturnType<typeof readLately>>
 
-/** Each kind has a query of its own, so that a frequent one cannot displace the others. */
+/**
+ * Reads the recent history. Each kind of event has a query of its own, so that a frequent kind
+ * cannot displace the others.
+ */
 async function readLately(context: AdminContext) {
   const now = Date.now()
   let trouble: Pick<ReplicaReport, 'historyTrouble' | 'historyCode'> | undefined
@@ -184,7 +192,7 @@ async function viewBusy(
     suspects.length === 0 ? [] : viewScopes(context, suspects, SUSPECT_ENTRIES),
   ])
   const tooHigh = suspected.filter((view) => highMarkOf(view, Date.now()) !== undefined)
-  // The waits must leave room for these.
+  // The scopes with waits must leave room for those in `tooHigh`.
   const room = MOST_BUSY - tooHigh.filter(({ scope }) => !longest.includes(scope)).length
   const views = [...waiting.slice(0, room), ...tooHigh]
   const busy = [...new Map(views.map((view) => [view.scope, view])).values()]

@@ -47,7 +47,7 @@ function subjectOf(entry: HistoryEntry): string {
   return isUnmatched(entry) ? shapeOf(entry.path ?? '') : (entry.scope ?? `\0${entry.route}`)
 }
 
-/** The result has the sender of the newest. */
+/** Merges the entries into one, which keeps the sender of the newest. */
 function merge(entries: readonly [HistoryEntry, ...HistoryEntry[]]): RecentEntry {
   const [newest] = entries
   const senders = unique(entries.map(senderOf)).length

@@ -24,7 +24,7 @@ const SEARCHED_AT_ONCE = 1_000
 /** After this time, a search returns what it has found. The next page continues from there. */
 const SEARCH_MS = 500
 
-/** Some scopes, in their order. */
+/** One page of scopes, sorted by name. */
 interface Page {
   readonly scopes: readonly string[]
   /** Undefined if the store does not respond. */
@@ -95,7 +95,8 @@ async function pageInMemory(
   const where = { prefix, after, limit }
   const searches = [
     ...(waiting || !held ? [{ ...where, which: waiting ? 'waiting' : 'busy' } as const] : []),
-    // Only the leader knows the holders, so a search for waiting clients cannot filter by holder here.
+    // Only the leader knows the holders, so a search for waiting clients cannot filter by holder
+    // here.
     ...(waiting ? [] : [{ ...where, which: 'held', text: q?.toLowerCase() } as const]),
   ]
   const responses = await Promise.all(searches.map((search) => askAll(context, 'find', search)))
@@ -106,7 +107,10 @@ async function pageInMemory(
   return { scopes, rows, next, trouble }
 }
 
-/** Full views of these scopes, each with its newest `entries` history entries. Omits idle scopes without a mark. */
+/**
+ * Full views of these scopes, each with its newest `entries` history entries. Omits idle scopes
+ * without a mark.
+ */
 export async function viewScopes(
   context: AdminContext,
   scopes: readonly string[],
@@ -125,8 +129,9 @@ export async function viewScopes(
 }
 
 /**
- * The first of these scopes of which anything is known, without its history, and why it may be incomplete. Rejects
- * with a `StoreError` if it is unknown whether there is one.
+ * Returns the view of the first of these scopes about which anything is known, without its history.
+ * `troubles` say why the view may be incomplete. Rejects with a `StoreError` if no scope was found
+ * and the store could not be read.
  */
 export async function viewFirst(
   context: AdminContext,

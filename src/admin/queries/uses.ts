@@ -1,4 +1,7 @@
-/** Reads which tokens were used from the histories of all replicas. It sends only queries that 0.2.0 knows too. */
+/**
+ * Finds the tokens in use, from the histories of all replicas. It sends only queries that version
+ * 0.2.0 also understands.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseToken } from '../../base/token.ts'
 import type { Histories, RecordedUse } from '../../stores/prune-floor.ts'
@@ -18,7 +21,10 @@ interface Sources extends Replicas {
   readonly replica: { readonly isValid: boolean }
 }
 
-/** The fence admitted the writes of these entries. Stale writes do not count, or a former owner could stop every prune. */
+/**
+ * The fence admitted the writes of these entries. Stale writes do not count, or a former owner
+ * could stop every prune.
+ */
 const USES: readonly HistoryEvent[] = ['takeover', 'write', 'outcome_unknown', 'barrier_timeout']
 
 /** The most entries that a history returns. */
@@ -27,10 +33,13 @@ const PAGE = 1_000
 /** Sends a query to all replicas. Rejects with a `StoreError` unless each responds. */
 type Ask = (query: HistoryQuery) => Promise<readonly Reply<HistoryEntry[]>[]>
 
-/** A dead replica is reported soon. But once all have responded, a disk that stalls should not end a long prune. */
+/**
+ * Few tries at first, so that a dead replica is reported soon. More once all replicas have
+ * responded, so that a stalling disk does not end a long prune.
+ */
 const MAX_TRIES = { first: 3, later: 15 }
 
-/** A replica that was slow is not asked again for a second. */
+/** Just over the second for which `PeerClient` skips a replica that has timed out. */
 const RETRY_MS = 1_100
 
 export function createHistories(sources: Sources): Histories {
@@ -58,7 +67,10 @@ function useOf({
   return event === 'takeover' ? { scope, token, from: parseToken(mark) ?? null } : { scope, token }
 }
 
-/** A full history deletes its most frequent event first, so only an earlier write shows that it has all later ones. */
+/**
+ * Finds the histories that may not reach back to `since`. A full history deletes its most frequent
+ * event first, so only a write from before `since` shows that no later write was deleted.
+ */
 async function findShortHistories(ask: Ask, since: number): Promise<string[]> {
   const replies = await ask({ events: ['write'], before: Math.max(0, since), limit: 1 })
   return replies
@@ -92,13 +104,14 @@ async function* entriesSince(
   events: readonly HistoryEvent[],
   since: number,
 ): AsyncGenerator<readonly Reply<HistoryEntry[]>[]> {
-  // One event at a time, because the rate limit of an event keeps the entries of a millisecond within one page.
+  // Queries one event type at a time. Its rate limit ensures that the entries of one millisecond
+  // fit in a page.
   for (const event of events) {
     for (let before = Infinity; before > -Infinity;) {
       const query = { events: [event], since, ...(before < Infinity && { before }), limit: PAGE }
       const replies = await ask(query)
       yield replies
-      // A full page may end within a millisecond, so the next one repeats that.
+      // A full page may end in the middle of a millisecond, so the next page repeats that one.
       const ends = replies.flatMap(({ response }) => response[PAGE - 1] ?? [])
       before = Math.min(before - 1, Math.max(...ends.map(({ at }) => Date.parse(at) + 1)))
     }
