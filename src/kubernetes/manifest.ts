@@ -42,7 +42,7 @@ import { writeObjects, type Edit } from './text/write.ts'
 export type Result =
   | {
       readonly kind: 'injected'
-      /** Every document, in chunks. Whatever needs no change is as it was typed. */
+      /** Every document, in chunks. Text that needs no change stays as it was typed. */
       readonly yaml: Iterable<string>
       readonly warnings: readonly string[]
     }
@@ -81,7 +81,7 @@ export function injectManifests(inputs: readonly Input[], settings: Injector): R
   return { kind: 'injected', yaml: writeObjects(inputs, edits), warnings }
 }
 
-/** What the audit says about the output, as far as `inject` cannot correct it. */
+/** The audit's warnings about problems in the output that `inject` cannot correct. */
 function auditWarnings(cluster: Cluster): string[] {
   const found = [...cluster.warnings, ...findForwarding(cluster)]
   return [
@@ -99,7 +99,10 @@ function findForwarding(cluster: Cluster): Finding[] {
 interface Report {
   readonly warnings: string[]
   readonly reasons: string[]
-  /** The objects that are refused if a Service bypasses their fence, each with its steering options. */
+  /**
+   * The objects to refuse if a Service bypasses their fence. Maps each object's name to the message
+   * with its steering options.
+   */
   readonly unsteered: Map<string, string>
 }
 
@@ -116,7 +119,10 @@ type Nameless = NonNullable<Denied['nameless']> & {
   readonly reason: string
 }
 
-/** Names the ports that a Service in the input targets. `fixObjects` then lets the Service use the name. */
+/**
+ * Gives a name to each nameless port that a Service in the input targets. `fixObjects` then makes
+ * the Service use that name.
+ */
 function namePorts(
   nameless: ReadonlyMap<Place, Nameless>,
   services: Service[],
@@ -133,7 +139,8 @@ function namePorts(
     for (const { label, place } of relations.podsOf(service)) {
       const port = nameless.get(place)
       if (port === undefined || !targets.includes(port.number) || changes.has(place)) continue
-      // A common name such as `http` could attract traffic from Services that are meant for other Pods.
+      // A common name such as `http` could attract traffic from Services that are meant for other
+      // Pods.
       const name = `http-${port.number}`
       changes.set(place, [{ path: [...port.path, 'name'], value: name }])
       report.warnings.push(
@@ -147,8 +154,8 @@ function namePorts(
 }
 
 /**
- * Returns the object with its Pods fenced, or `object` itself if there is nothing to change. With
- * `postpone`, a port without a name is passed to it, and is not yet a reason to refuse.
+ * Returns the object with its Pods fenced, or `object` itself if there is nothing to change. If
+ * `postpone` is given, a nameless port is passed to it instead of being reported as a refusal.
  */
 function injectObject(
   object: Manifest,
@@ -172,7 +179,7 @@ function injectObject(
     }
     return object
   }
-  // The cluster reports this error.
+  // `Cluster.add` reports this error.
   if (template.kind === 'invalid') return object
   const decision = decide(template.pod, injector, template.claimTemplates)
   if (decision.kind === 'denied') {
@@ -185,7 +192,7 @@ function injectObject(
   const pod = decision.kind === 'injected' ? decision.pod : template.pod
   report.warnings.push(...routeWarnings(pod).map((warning) => `${name}: ${warning}`))
   for (const { about, message } of warningsOf(object, template.pod, decision, injector)) {
-    // Both are about the webhook, which has nothing to do for a Pod that is fenced here.
+    // These two concern the webhook, which has nothing to do once a Pod is fenced here.
     if (about !== 'missing-label' && about !== 'refused')
       report.warnings.push(`${name}: ${message}`)
   }
@@ -202,7 +209,11 @@ function injectObject(
   return replaceAt(object, template.path, decision.pod)
 }
 
-/** Only a Pod without pull secrets inherits those of its ServiceAccount. In the webhook it already has them. */
+/**
+ * Whether injection adds the Pod's first pull secret. Only a Pod without pull secrets inherits
+ * those of its ServiceAccount. The webhook is not affected, because a Pod has already inherited
+ * them by then.
+ */
 function displacesPullSecrets(before: Pod, after: Pod): boolean {
   const count = (pod: Pod) => pod.spec.imagePullSecrets?.length ?? 0
   return count(before) === 0 && count(after) > 0
@@ -262,7 +273,10 @@ function ownIngressChanges(policy: NetworkPolicy, relations: Relations): PolicyC
   )
 }
 
-/** Clients of a headless Service connect to the Pods directly, so changing the Service cannot reroute them. */
+/**
+ * Reports a headless Service whose clients connect to the app's own port. They connect to the Pods
+ * directly, so changing the Service cannot reroute them.
+ */
 function reportHeadless(service: Service, relations: Relations, report: Report): void {
   if (service.spec.clusterIP !== 'None') return
   const numbers = (service.spec.ports ?? []).map(({ port }) => port)

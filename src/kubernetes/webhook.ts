@@ -1,7 +1,7 @@
 /**
  * The admission webhook. Kubernetes calls it over HTTPS for each new Pod (/mutate) and for each
- * workload (/validate). Every valid AdmissionReview gets a response. An internal error denies the Pod: a
- * Pod must not start without its fence.
+ * workload (/validate). Every valid AdmissionReview gets a response. An internal error denies the
+ * Pod: a Pod must not start without its fence.
  */
 import fastify, { type FastifyInstance } from 'fastify'
 import { Counter, Gauge, Registry, collectDefaultMetrics } from 'prom-client'
@@ -61,7 +61,8 @@ export async function startWebhook(settings: WebhookSettings, log: Log): Promise
       cert: certificate.cert,
       key: certificate.key,
       minVersion: 'TLSv1.2',
-      // Node applies the longer of headersTimeout and requestTimeout. Set here, it limits the first too.
+      // Node applies the longer of headersTimeout and requestTimeout. Setting requestTimeout here
+      // also caps the default headersTimeout.
       requestTimeout: requestTimeoutMs,
       // How often Node checks these timeouts.
       connectionsCheckingInterval: 1_000,
@@ -69,7 +70,8 @@ export async function startWebhook(settings: WebhookSettings, log: Log): Promise
     logger: false,
     bodyLimit: BODY_LIMIT,
     requestTimeout: requestTimeoutMs,
-    // Longer than the API server keeps idle connections, so that we never close one as it sends.
+    // Longer than the API server keeps idle connections, so that we do not close a connection while
+    // it sends a request.
     keepAliveTimeout: 120_000,
     forceCloseConnections: 'idle',
   })
@@ -226,7 +228,10 @@ function mutate(request: AdmissionRequest, injector: Injector): AdmissionResult 
   }
 }
 
-/** Only warns. A workload's Pods are refused when they are created. */
+/**
+ * Only warns about a workload. If its Pods are unacceptable, `mutate` refuses them when they are
+ * created.
+ */
 function validate(request: AdmissionRequest, injector: Injector): AdmissionResult {
   const read = readManifest(request.object)
   const warnings = 'object' in read ? findWarnings(read.object, injector) : []
@@ -267,7 +272,7 @@ function reviewOf(uid: string, { patch, warnings = [], refusal }: AdmissionResul
   }
 }
 
-/** Does not log objects that ask for nothing. */
+/** Logs a review's result, unless the object was ignored without a warning. */
 function logResponse(
   log: Log,
   request: AdmissionRequest,

@@ -1,4 +1,6 @@
-/** Finds traffic that bypasses the fence, and policies that block clients from reaching it. Pure. */
+/**
+ * Finds traffic that bypasses the fence, and policies that block clients from reaching it. Pure.
+ */
 import { unique } from '../../base/lists.ts'
 import {
   isFenced,
@@ -56,7 +58,7 @@ export interface Finding {
     | 'same-store'
     /** Not a bypass: clients or other replicas cannot reach the proxy. */
     | 'cut-off'
-  /** `Service orders/web`. */
+  /** The object's kind and name, such as `Service orders/web`. */
   readonly object: string
   /** What is wrong, and how to fix it. */
   readonly message: string
@@ -100,7 +102,7 @@ export function withChanges(
   return { ...policy, spec: { ...policy.spec, ingress } }
 }
 
-/** `spec.ports[0].targetPort`, as kubectl writes it. */
+/** Formats a path as kubectl does: `spec.ports[0].targetPort`. */
 function formatPath(path: Path): string {
   return path
     .map((key) => (typeof key === 'number' ? `[${key}]` : `.${key}`))
@@ -201,10 +203,14 @@ function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[
   return [...findings, ...checkOpenPorts(subject, applying)]
 }
 
-/** The app's own ports can be reached at the Pod's address, even if no Service lists them. */
+/**
+ * Finds the app's open ports. Clients can reach those at the Pod's address, even if no Service
+ * lists them.
+ */
 function checkOpenPorts(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[] {
   const { label: object, pod, fence, neighbours } = subject
-  // The app is elsewhere, or its address is not known, which is a doubt.
+  // The app runs outside this Pod, or its address is unknown. An unknown address is reported as a
+  // doubt.
   if (fence.appPort === undefined && fence.socketVolume === undefined) return []
   const declared = unique(
     portsOf(pod)
@@ -252,7 +258,10 @@ function isExempt({ pod, fence: { appPort } }: Fenced): (container: Container) =
     !container.ports?.some(({ containerPort }) => containerPort === appPort)
 }
 
-/** Without a policy, all ingress is allowed. */
+/**
+ * Whether the policies let the other replicas connect to the proxy's port. Without a policy, all
+ * ingress is allowed.
+ */
 function allowsPeers(subject: Fenced, applying: readonly NetworkPolicy[]): boolean {
   const { pod, fence, labels: own } = subject
   const rules = applying.flatMap(({ spec }) => spec.ingress ?? [])
@@ -263,7 +272,7 @@ function allowsPeers(subject: Fenced, applying: readonly NetworkPolicy[]): boole
         allowsIngress(rule, pod, fence.proxyPort) &&
         ((rule.from ?? []).length === 0 ||
           (rule.from ?? []).some(
-            // Addresses of Pods and labels of namespaces are not known here.
+            // Pod addresses and namespace labels are unknown here, so they are assumed to match.
             ({ podSelector, ipBlock }) => !!ipBlock || matches(podSelector ?? {}, own),
           )),
     )
@@ -371,7 +380,7 @@ function checkService(service: Service, relations: Relations): Finding[] {
       )
     }
   }
-  // A manifest is not another replica beside the live Pods that it describes.
+  // A manifest may describe the live Pods, so it does not count as one more replica.
   const live = fenced.filter((one) => one.live)
   const replicas = live.length > 0 ? live : fenced
   const alone = replicas.filter(({ fence }) => fence.hasOwnStore)
@@ -391,7 +400,10 @@ function checkService(service: Service, relations: Relations): Finding[] {
   return findings
 }
 
-/** Finds unrelated APIs that share a store name. The tokens of one would make those of the other stale. */
+/**
+ * Finds unrelated APIs that share a store name. The tokens of one would make those of the other
+ * stale.
+ */
 function checkSharedStores(
   fenced: readonly Fenced[],
   services: readonly Service[],
@@ -413,7 +425,7 @@ function checkSharedStores(
       firsts.set(store, one)
       return []
     }
-    // Behind a common Service, they are one API, such as a canary beside the stable version.
+    // Workloads behind a common Service are one API, such as a canary and its stable version.
     const [its, others] = [servicesOf(one), servicesOf(first)]
     if (
       its.length === 0 ||
@@ -427,7 +439,10 @@ function checkSharedStores(
   })
 }
 
-/** Finds autoscalers that can scale up a workload with a SQLite store. KEDA's default maximum is 100. */
+/**
+ * Finds autoscalers that can scale up a workload with a SQLite store. KEDA's default maximum is
+ * 100.
+ */
 function checkScaler({ label, namespace, spec }: Scaler, fenced: readonly Fenced[]): Finding[] {
   const { kind, name } = spec.scaleTargetRef
   const workload = `${kind ?? 'Deployment'} ${name}`
@@ -445,7 +460,10 @@ function checkScaler({ label, namespace, spec }: Scaler, fenced: readonly Fenced
   ]
 }
 
-/** EndpointSlices show where a Service actually routes. They can also be written manually. */
+/**
+ * Checks the EndpointSlices, which show where a Service actually routes. They can also be written
+ * manually.
+ */
 function checkSlices(slices: readonly EndpointSlice[], subjects: readonly Subject[]): Finding[] {
   const byName = new Map<string, Subject>()
   const byAddress = new Map<string, Subject>()

@@ -1,8 +1,8 @@
 /**
  * Audits manifests, or the objects of a cluster. Pure.
  *
- * A manifest's Pods are checked as the injector would make them. What the audit cannot follow is a doubt: it is reported
- * as not checked, and never as safe.
+ * A manifest's Pods are checked as they would be after injection. Whatever the audit cannot
+ * determine is a "doubt", which it reports as not checked, and never as safe.
  */
 import type { Injector } from '../inject/settings.ts'
 import { SIDECAR } from '../inject/sidecar.ts'
@@ -19,14 +19,14 @@ export type Checked =
       readonly kind: 'checked'
       /** How many Pods and templates have a fence that enforces. */
       readonly fenced: number
-      /** How many have none yet, and get one where the injector is installed. */
+      /** How many have no fence yet, but get an enforcing one if the injector is installed. */
       readonly asking: number
       readonly findings: readonly Finding[]
       /** What is probably wrong, but may be intended. */
       readonly warnings: readonly string[]
-      /** What the audit could not follow. */
+      /** What the audit could not determine. */
       readonly doubts: readonly Doubt[]
-      /** Lines about the apps' other open ports, which an approval does not cover. */
+      /** Lines that list the apps' other open ports. The audit's verdict does not cover those. */
       readonly unjudged: readonly string[]
     }
   | { readonly kind: 'unreadable'; readonly errors: readonly string[] }
@@ -40,7 +40,7 @@ export function checkManifests(inputs: readonly Input[], injector: Injector): Ch
     return { way: about, object, message }
   })
   for (const subject of cluster.subjects) {
-    // A warning has already reported a manifest's Pod that asks for a fence and is refused.
+    // For a manifest, a warning has already reported that the injector refuses the Pod.
     if (!subject.asks || !subject.live || isFenced(subject)) continue
     findings.push({
       way: 'missing-sidecar',

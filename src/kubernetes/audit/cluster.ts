@@ -132,7 +132,7 @@ const Status = z.looseObject({
 export interface Read {
   readonly label: string
   readonly namespace: string
-  /** If not, it counts as in `default`, but may be applied to any namespace. */
+  /** If false, `namespace` is `default`, but the object may be applied to any namespace. */
   readonly hasNamespace: boolean
   readonly place: Place
 }
@@ -172,7 +172,9 @@ export type Rule = z.output<typeof Rule>
 export type EgressRule = z.output<typeof EgressRule>
 export type PolicyPort = z.output<typeof PolicyPort>
 
-/** The API group of each audited kind. Other groups also define a NetworkPolicy or a Service. */
+/**
+ * The API group of each audited kind. Other groups also have kinds named NetworkPolicy or Service.
+ */
 const KINDS: ReadonlyMap<string, string> = new Map([
   ['Service', ''],
   ['NetworkPolicy', 'networking.k8s.io'],
@@ -184,7 +186,7 @@ const KINDS: ReadonlyMap<string, string> = new Map([
 const NO_VOLUME =
   'the sidecar mounts no volume for its sqlite store, so the marks are lost with the container: mount a PersistentVolumeClaim at its data folder'
 
-/** Deployments, CronJobs and DeploymentConfigs make these. */
+/** The kinds that Deployments, CronJobs and DeploymentConfigs create. */
 const MADE_BY_WORKLOADS = ['ReplicaSet', 'Job', 'ReplicationController']
 
 /** An object that runs the Pod template of another workload. */
@@ -209,7 +211,10 @@ export class Cluster {
   readonly #configMapsOf: (namespace?: string) => ConfigMaps
   readonly #injector: Injector | undefined
 
-  /** With an injector, a manifest's Pods are added as it would make them. Otherwise, as they are. */
+  /**
+   * With an `injector`, a manifest's Pods are added as they would be after injection. Without one,
+   * they are added unchanged.
+   */
   constructor(
     configMapsOf: (namespace?: string) => ConfigMaps = () => NO_CONFIG_MAPS,
     injector?: Injector,
@@ -218,7 +223,10 @@ export class Cluster {
     this.#injector = injector
   }
 
-  /** Returns why the object cannot be read, if so. Ignores kinds that have nothing to do with Pods. */
+  /**
+   * Adds an object, or returns an error if it cannot be read. Ignores kinds that have nothing to do
+   * with Pods.
+   */
   add(object: Manifest, place: Place): string | undefined {
     const { kind, apiVersion, metadata, spec, ports, endpoints } = object
     const named = {
@@ -244,7 +252,8 @@ export class Cluster {
   #addPods(object: Manifest, named: Read): string | undefined {
     const { metadata } = object
     const isPod = object.kind === 'Pod'
-    // A Deployment's ReplicaSet says no more than the Deployment, which an operator may own.
+    // Skip a ReplicaSet or Job that has an owner, because it repeats the owner's template. An owned
+    // Deployment is not skipped: its owner may be an operator.
     if (MADE_BY_WORKLOADS.includes(object.kind) && (metadata?.ownerReferences ?? []).length > 0) {
       return undefined
     }
@@ -271,7 +280,7 @@ export class Cluster {
     if (settings === undefined || fence === undefined) {
       this.#doubt(object, unreadProxyDoubts(pod, settings))
     } else {
-      // `inject` warns of the patterns itself.
+      // Only `check` passes an injector. `inject` warns of the patterns itself.
       if (this.#injector !== undefined) this.#note(object, patternWarnings(settings))
       this.#note(object, delayWarnings(settings))
       this.#doubt(object, [
@@ -279,7 +288,7 @@ export class Cluster {
         ...storeProxyDoubts(pod, settings),
         ...workloadDoubts(object, fence),
       ])
-      // A preview has had these warnings, and the injector mounts the store.
+      // `#preview` has already added these warnings, and the injector mounts the store's volume.
       if (!isPreview) this.#checkOwnStore(object, settings, fence)
     }
     const prefix = this.#injector?.prefix
@@ -303,7 +312,7 @@ export class Cluster {
   #checkOwnStore(object: Manifest, settings: SidecarSettings, fence: PodFence): void {
     if (fence.sharedStore !== undefined) return
     const warnings = replicaWarnings(object, fence)
-    // One Pod with a claim works with any store.
+    // A single Pod with a claim works with any store, so the store's type need not be known.
     if (warnings.length === 0 && fence.mountsStore && fence.hasOwnStore) return
     if (!settings.isKnown('store.type')) {
       this.#doubt(object, [unknownSetting(settings, 'store.type')])
@@ -330,7 +339,7 @@ export class Cluster {
     for (const warning of warningsOf(object, pod, decision, this.#injector)) {
       this.warnings.push({ ...warning, object: label })
     }
-    // A workload's warnings have already reported this.
+    // For a workload, `warningsOf` has already reported the refusal.
     const refusal = object.kind === 'Pod' ? refusalOf(decision, this.#injector) : undefined
     if (refusal !== undefined) {
       this.warnings.push({ about: 'refused', object: label, message: refusal.reason })
@@ -345,7 +354,10 @@ function read<T>(schema: z.ZodType<T, T>, named: Read, fields: object, into: (Re
   return undefined
 }
 
-/** The fields that the audit reads. All Pods of a large cluster would not fit into memory. */
+/**
+ * Reduces a Pod to the fields that the audit reads. The complete Pods of a large cluster would not
+ * fit into memory.
+ */
 function outline(pod: Pod, fence: PodFence | undefined): Pod {
   const sidecar = findSidecar(pod)?.container
   const reduce = (container: Container): Container => ({
@@ -375,7 +387,10 @@ function groupOf(apiVersion: string): string {
 /** For each controller, the Pod label that holds the hash at the end of its ReplicaSet's name. */
 const HASHES = { Deployment: 'pod-template-hash', Rollout: 'rollouts-pod-template-hash' }
 
-/** The workload that a live Pod belongs to. A Deployment's Pods belong to its ReplicaSet. */
+/**
+ * The workload that a Pod belongs to. If its owner is the ReplicaSet of a Deployment or Rollout,
+ * returns that Deployment or Rollout.
+ */
 function ownerOf({ metadata }: Manifest): string | undefined {
   const [owner] = metadata?.ownerReferences ?? []
   if (owner === undefined) return undefined
@@ -430,7 +445,10 @@ export function relate({
   }
 }
 
-/** Indexes Pods by label: a cluster may have thousands of Pods and of selectors. */
+/**
+ * Returns a function that finds the Pods matching a selector. It uses an index by label, because a
+ * cluster may have thousands of Pods and selectors.
+ */
 function selectorOver(subjects: readonly Subject[]) {
   const byLabel = new Map<string, Subject[]>()
   const byNamespace = new Map<string, Subject[]>()
@@ -480,7 +498,10 @@ export function matches({ matchLabels, matchExpressions }: Selector, labels: Tex
   )
 }
 
-/** Whether any source may connect to the port. Without a policy, all ingress is allowed. */
+/**
+ * Whether the policies let at least one source connect to the port. Without a policy, all ingress
+ * is allowed.
+ */
 export function isOpen(applying: readonly NetworkPolicy[], pod: Pod, number: number): boolean {
   const rules = applying.flatMap(({ spec }) => spec.ingress ?? [])
   return applying.length === 0 || rules.some((rule) => allowsIngress(rule, pod, number))
@@ -498,7 +519,7 @@ export function covers({ port, endPort, protocol }: PolicyPort, pod: Pod, number
   return from !== undefined && from <= number && number <= (endPort ?? from)
 }
 
-/** Kubernetes takes a targetPort of 0 or "" for a missing one. */
+/** The `targetPort`, which defaults to `port`. Kubernetes treats 0 and "" as missing. */
 export function targetOf({
   port,
   targetPort,
@@ -516,7 +537,7 @@ export function portsOf(pod: Pod) {
   return containersOf(pod).flatMap(({ container }) => container.ports ?? [])
 }
 
-/** The names of Pods for a message. */
+/** Lists the names of up to three Pods for a message, and counts the rest. */
 export function labels(subjects: readonly Subject[]): string {
   const shown = subjects.slice(0, 3).map(({ label }) => label)
   const more = subjects.length - shown.length

@@ -1,4 +1,7 @@
-/** What the audit cannot follow in a single Pod or workload. It reports that as not checked, and never as safe. Pure. */
+/**
+ * Finds doubts about a single Pod or workload. A doubt is something that the audit cannot
+ * determine. It is reported as not checked, and never as safe. Pure.
+ */
 import { valueAt } from '../../config/explain.ts'
 import { isOtherSidecar, warnOfDapr } from '../inject/mesh.ts'
 import { isValidUpstream, type PodFence } from '../inject/pod-fence.ts'
@@ -11,7 +14,7 @@ import { containersOf, programOf, type Pod } from '../model/pod.ts'
 import { isList } from '../model/values.ts'
 
 export interface Doubt {
-  /** `Service orders/web`. */
+  /** The object's kind and name, such as `Service orders/web`. */
   readonly object: string
   /** What is not known, and how to make it known. */
   readonly message: string
@@ -21,7 +24,7 @@ export function formatDoubt({ object, message }: Doubt): string {
   return `${object}: not checked: ${message}`
 }
 
-/** For a Pod in which no fence was found. */
+/** For a Pod in which no fence was found, reports the containers that may run the proxy anyway. */
 export function unreadProxyDoubts(pod: Pod, settings: SidecarSettings | undefined): string[] {
   if (settings !== undefined) {
     return [
@@ -75,7 +78,8 @@ function upstreamDoubts(pod: Pod, settings: SidecarSettings, { appPort }: PodFen
     ]
   }
   if (appPort !== undefined || upstream.startsWith('unix:')) return []
-  // A gateway has no app beside it.
+  // A remote upstream is normal for a gateway, whose Pod contains no app. So report only the
+  // containers that could be the app.
   return pod.spec.containers
     .filter((one) => one !== settings.container && !isOtherSidecar(one) && !isMonitor(one))
     .filter(({ ports }) => (ports ?? []).length > 0)
@@ -86,7 +90,7 @@ function upstreamDoubts(pod: Pod, settings: SidecarSettings, { appPort }: PodFen
 }
 
 export function unknownSetting(settings: SidecarSettings, key: string): string {
-  // The value itself may contain a password.
+  // Quote only the placeholder, because the whole value may contain a password.
   const [placeholder] = /\$\([^()]*\)/.exec(settings.text(key) ?? '') ?? []
   const source = placeholder ?? (settings.unread.join(' or ') || 'a variable')
   const orAdd = /ConfigMap |^\//.test(source) ? ', or add the ConfigMap to the input' : ''
@@ -118,7 +122,10 @@ export function workloadDoubts(object: Manifest, fence: PodFence): string[] {
   return isSafe ? [] : [`it may run two Pods at once, and ${ONE_POD}`]
 }
 
-/** For the kinds whose updates `warningsOf` does not judge. */
+/**
+ * Whether the workload may run two Pods at once. Covers only the kinds whose updates `warningsOf`
+ * does not check.
+ */
 function mayOverlap({ kind, spec }: Manifest): boolean {
   const isParallel = (job: unknown) => Number(valueAt(job, ['parallelism'])) > 1
   switch (kind) {

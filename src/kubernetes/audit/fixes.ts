@@ -1,8 +1,8 @@
 /**
  * Finds the NetworkPolicies and Services that injection breaks, and computes their fixes. Pure.
  *
- * With steering by name, clients connect to the sidecar's port, which is not the number that the app
- * declares. A policy that allows only the app's port blocks them, although the Pod is Ready. A
+ * With steering by name, clients connect to the sidecar's port, which is not the number that the
+ * app declares. A policy that allows only the app's port blocks them, although the Pod is Ready. A
  * Service with that number as its targetPort bypasses the fence.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -30,11 +30,9 @@ export interface PolicyChange {
   readonly path: Path
   readonly value: readonly PolicyPort[]
   readonly blocked: readonly Fenced[]
-  /** The ports to add. */
   readonly added: readonly number[]
-  /** Those to remove. */
   readonly removed: readonly number[]
-  /** Why the app's port has to stay open, if it does. */
+  /** Why the app's port stays open after the change, if it does. */
   readonly kept: string | undefined
   /** Whether the rule allows the proxy's port by a name that only some network plugins find. */
   readonly dependsOnPlugin: boolean
@@ -73,12 +71,14 @@ export function fixPolicy(policy: NetworkPolicy, relations: Relations): PolicyCh
   })
 }
 
-/** The Pods of Jobs often have the labels of the app, but serve no requests. */
+/**
+ * Whether the Pod may serve requests. The Pods of Jobs often have the app's labels, but serve none.
+ */
 function isServer({ pod, fence }: Subject): boolean {
   return fence !== undefined || (pod.spec.restartPolicy ?? 'Always') === 'Always'
 }
 
-/** The port that clients do not connect to: the app's or the proxy's. */
+/** Of the app's port and the proxy's port, the one that clients do not connect to. */
 function closedPort({ entryPort, proxyPort, appPort }: Fenced['fence']): number | undefined {
   return entryPort === proxyPort ? appPort : proxyPort
 }
@@ -90,7 +90,10 @@ function isMeantFor(port: PolicyPort, { pod, fence }: Fenced): boolean {
   return isUncertain(port, fence)
 }
 
-/** Some network plugins do not find the name of a port in a native sidecar. */
+/**
+ * Whether the policy refers to a native sidecar's port by name. Some network plugins do not resolve
+ * such a name.
+ */
 function isUncertain({ port }: PolicyPort, { native, portName }: Fenced['fence']): boolean {
   return native && typeof port === 'string' && port === portName
 }
@@ -146,7 +149,6 @@ export interface EgressChange {
   readonly path: Path
   readonly value: readonly PolicyPort[]
   readonly blocked: readonly Fenced[]
-  /** The ports to add. */
   readonly added: readonly number[]
 }
 
@@ -185,7 +187,7 @@ export interface ServiceChange {
   readonly path: Path
   /** The targetPort to set: a name if possible. Undefined if no value suits all Pods behind it. */
   readonly value: string | number | undefined
-  /** The targetPort now, which may be the port's own number by default. */
+  /** The current targetPort, which defaults to the Service's port. */
   readonly target: number
   readonly past: readonly Fenced[]
 }

@@ -1,9 +1,9 @@
-/** Follows a port of a fenced Pod to the other container that listens there. Pure. */
+/** Finds the neighbour (neighbours.ts) that listens on a port of a fenced Pod. Pure. */
 import { namesMonitoring } from '../inject/protocol.ts'
 import { portsOf, resolvePort, type Fenced } from './cluster.ts'
 import { isForMetrics, type Neighbour } from './neighbours.ts'
 
-/** The containers that may serve an API on the port. `alias` is the name that a Service gives to it. */
+/** The neighbours that may serve an API on the port. `alias` is the port's name in the Service. */
 export function neighboursAt(
   { pod, fence, neighbours }: Fenced,
   target: string | number,
@@ -11,7 +11,7 @@ export function neighboursAt(
 ): Neighbour[] {
   const number = resolvePort(pod, target)
   if (number === undefined || number === fence.appPort || number === fence.proxyPort) return []
-  // A port need not be declared.
+  // If no container declares the port, any neighbour that declares no ports may listen there.
   const isDeclared = portsOf(pod).some(({ containerPort }) => containerPort === number)
   return neighbours
     .filter(({ ports }) =>
@@ -20,7 +20,10 @@ export function neighboursAt(
     .filter((neighbour) => !isForMetrics(neighbour, number, alias))
 }
 
-/** Whether no container declares the port, and one that is not understood may listen there. */
+/**
+ * Whether no container declares the port, and a neighbour that may call the app could be listening
+ * there.
+ */
 export function isUnclaimed(
   subject: Fenced,
   target: string | number,

@@ -1,9 +1,9 @@
 /**
- * The other containers of a fenced Pod, such as a proxy for authentication. They reach the app over loopback, where no
- * NetworkPolicy applies. Pure.
+ * Finds the neighbours in a fenced Pod: the containers beside the app and the sidecars, such as an
+ * authentication proxy. They reach the app over loopback, where no NetworkPolicy applies. Pure.
  *
- * The audit knows no program's syntax. It looks for local addresses and port numbers in a container's command line, variables and
- * ConfigMaps.
+ * The audit does not parse any program's configuration. It searches a container's command line,
+ * variables and ConfigMaps for local addresses and port numbers.
  */
 import { isOtherSidecar } from '../inject/mesh.ts'
 import type { PodFence } from '../inject/pod-fence.ts'
@@ -15,7 +15,11 @@ import { isTcp, runningContainers, type Container, type Pod, type Port } from '.
 export interface Neighbour {
   readonly name: string
   readonly ports: readonly Port[]
-  /** Where its requests go. A monitor only reads. With `elsewhere`, the app's usual port is no way around the fence. */
+  /**
+   * Where the container sends its requests. A `monitor` only reads. `elsewhere` means that no call
+   * to the app was found, and that either the app's usual port does not bypass the fence or the
+   * container looks like a database.
+   */
   readonly calls: 'app' | 'fence' | 'monitor' | 'elsewhere' | 'unknown'
 }
 
@@ -29,7 +33,7 @@ export function findNeighbours(pod: Pod, fence: PodFence, configMaps: ConfigMaps
     declaring(fence.proxyPort) ??
     others.find(({ ports }) => (ports ?? []).length === 0) ??
     others[0]
-  // The app's usual port leads to the fence, and the app has moved to one that the Pod does not declare.
+  // Whether the proxy listens on the app's usual port, and the app has moved to an undeclared one.
   const hasMoved = app === declaring(fence.proxyPort) && declaring(fence.appPort) === undefined
 
   const callsOf = (container: Container): Neighbour['calls'] => {
@@ -62,13 +66,19 @@ export function isForMetrics({ ports }: Neighbour, number: number, alias?: strin
 
 const LOOPBACK = String.raw`(?:127(?:\.\d+){3}|localhost|\[(?:::1|127\.0\.0\.1)\])`
 
-/** Without a scheme, 0.0.0.0 is an address to listen on. */
+/**
+ * Matches a local address. 0.0.0.0 counts only in a URL, because without a scheme it is an address
+ * to listen on.
+ */
 const LOCAL_ADDRESS = new RegExp(
   String.raw`http://(?:${LOOPBACK}|0\.0\.0\.0)(?::(\d+)|(?![\w.:-]))|(?<![\w.-])${LOOPBACK}:(\d+)`,
   'gi',
 )
 
-/** A proxy may ask for the app's health too, so only a URL of metrics shows that a container is an exporter. */
+/**
+ * Matches the URL of a health check. Unlike a metrics URL, it does not show that a container is an
+ * exporter, because a proxy may check the app's health too.
+ */
 const HEALTH_URL = /http:\/\/[^\s/]+\/(?:health|ready|live)\w*/g
 const READ_ONLY_URL =
   /http:\/\/[^\s/]+\/(?:(?:health|ready|live)\w*|metrics|\w+[_-]status|actuator\/prometheus)\b/g
@@ -85,7 +95,10 @@ function namesAddress(text: string, port: number | undefined): boolean {
   )
 }
 
-/** Whether the number stands alone, as in `port_value: 9000`, and not after the name of a host. */
+/**
+ * Whether the text contains the port as a bare number, as in `port_value: 9000`, and not after a
+ * host name.
+ */
 function namesNumber(text: string, port: number | undefined): boolean {
   return (
     port !== undefined && new RegExp(String.raw`(?<![\w.-]|[\w\]]:)${port}(?![\w.])`).test(text)

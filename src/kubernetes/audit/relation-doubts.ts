@@ -1,4 +1,4 @@
-/** What the audit cannot follow from one object to another. Pure. */
+/** Finds doubts (doubts.ts) that involve several objects. Pure. */
 import { isTcp, type Port } from '../model/pod.ts'
 import { findBypasses, isBypassPort, type Finding } from './bypasses.ts'
 import {
@@ -64,7 +64,7 @@ function neighbourDoubts(cluster: Objects, fenced: readonly Fenced[]): Doubt[] {
       isOpen(relations.policiesOf(subject), pod, containerPort)
     const doubts = neighbours.flatMap((neighbour): Doubt[] => {
       const { name, calls } = neighbour
-      // If clients reach it, that is a finding.
+      // If clients reach this neighbour, `findBypasses` reports it as a finding instead.
       if (calls === 'app' && !behind(ports).includes(neighbour)) {
         const message = `writes may bypass the fence, because ${describeForwarder(neighbour, subject)}`
         return [{ object: label, message }]
@@ -109,14 +109,17 @@ function foreignPolicyDoubts(policy: Read, fenced: readonly Fenced[]): Doubt[] {
 
 const CUT_OFF = "; until then, its clients are cut off if a NetworkPolicy closes the app's port"
 
-/** An object without a namespace gets one when it is applied. Finds what would be wrong in each that the input names. */
+/**
+ * Reports the findings that would arise if the objects without a namespace were applied to one of
+ * the input's other namespaces.
+ */
 function namespaceDoubts(cluster: Objects, fenced: readonly Fenced[]): Doubt[] {
   const { subjects, services, policies, scalers } = cluster
   const all: Read[] = [...subjects, ...services, ...policies, ...scalers]
   if (fenced.length === 0 || all.every(({ hasNamespace }) => hasNamespace)) return []
   const homes = fenced.every(({ hasNamespace }) => hasNamespace) ? fenced : all
   const namespaces = new Set(homes.map(({ namespace }) => namespace))
-  // The findings are about this one.
+  // The regular findings already assume this namespace.
   namespaces.delete('default')
   if (namespaces.size === 0) return []
 

@@ -1,4 +1,7 @@
-/** Lists the app's other open ports. The audit cannot know what they serve, so its verdict does not cover them. Pure. */
+/**
+ * Lists the app's other open ports. The audit cannot know what they serve, so its verdict does not
+ * cover them. Pure.
+ */
 import { unique } from '../../base/lists.ts'
 import { isOtherSidecar } from '../inject/mesh.ts'
 import { SIDECAR } from '../inject/sidecar.ts'
@@ -15,7 +18,7 @@ import {
   type Subject,
 } from './cluster.ts'
 
-/** Returns one line for each group of Pods that have the same such ports. */
+/** Returns one line for each group of Pods that have the same unjudged ports. */
 export function describeUnjudgedPorts(cluster: Objects): string[] {
   const relations = relate(cluster)
   const targets = new Map<Subject, number[]>()
@@ -44,7 +47,9 @@ export function describeUnjudgedPorts(cluster: Objects): string[] {
   )
 }
 
-/** The TCP ports that the app declares, and the `targets` of Services that no container declares. */
+/**
+ * The TCP ports that the app declares, and the `targets` of Services that no container declares.
+ */
 function otherPorts({ pod, fence, neighbours }: Fenced, targets: readonly number[]): number[] {
   const others = [SIDECAR, ...neighbours.map(({ name }) => name)]
   const ofApp = runningContainers(pod)

@@ -23,7 +23,10 @@ const listOf = (split: (text: string) => string[]) =>
 
 const list = listOf(splitList)
 
-/** Rewrites `1m30s` as `90s`, because a Pod may name the image of a release that reads only that. */
+/**
+ * Rewrites `1m30s` as `90s`, because a Pod may pin the image of a release that accepts only one
+ * unit.
+ */
 export const duration = z.string().transform((text, context) => {
   const ms = parseDuration(text)
   if (ms === undefined) context.addIssue('valid: a duration such as 30s')
@@ -81,7 +84,10 @@ export const variable = z
 const STORE_NAME = valid(
   'a name such as jobs-api: letters, digits and single hyphens, a letter first',
 )
-/** The name of one fence in a shared store. It becomes a schema of PostgreSQL, in which - is written _. */
+/**
+ * The name of one fence in a shared store. In PostgreSQL it becomes the schema's name, with `_` for
+ * each `-`.
+ */
 export const storeName = z
   .string()
   .max(40, valid('a name of at most 40 characters'))
@@ -103,7 +109,7 @@ export const secretNames = list.pipe(z.array(objectName(SECRETS)).min(1, valid(S
 const SOCKET = valid('the path of a Unix socket in a folder of its own, such as /run/app/api.sock')
 export const socketPath = z
   .string()
-  // The kernel takes 107 bytes, and the path may be a little longer in the sidecar.
+  // The kernel's limit is 107 bytes, and the path may be a little longer in the sidecar.
   .max(100, valid('a path of at most 100 characters'))
   .regex(/^(\/(?!\.{1,2}(\/|$))[\w.@+-]+){2,}$/, SOCKET)
 
@@ -124,7 +130,7 @@ export const scopes = listOf(splitPathList).superRefine((patterns, context) => {
 export const lockNames = list.superRefine((patterns, context) => {
   const reasons = [
     ...errorsInRoutes([{ path: '/**', declare: patterns }]),
-    // Whatever reads the sidecar's arguments could take such a name for the flag.
+    // Code that reads the sidecar's arguments could mistake such a name for a flag.
     ...patterns.filter((name) => name.startsWith('--')).map((name) => `${name} is a flag`),
   ]
   if (reasons.length === 0) return
@@ -133,7 +139,10 @@ export const lockNames = list.superRefine((patterns, context) => {
   )
 })
 
-/** The value of one of the sidecar's variables. Refuses what the sidecar would refuse when it starts. */
+/**
+ * The value of one of the sidecar's variables. Refuses what the sidecar would refuse when it
+ * starts.
+ */
 export const setting = (schema: z.ZodType) =>
   list.transform((items, context) => {
     const text = items.length === 0 ? '[]' : items.join()

@@ -1,9 +1,15 @@
 /** Writes and reads the URL of an app that listens on a TCP port of its Pod. Pure. */
 
-/** It lacks the prefix FENCING_PROXY_, because it is not a setting. */
+/**
+ * The variable with the Pod's IP address. It lacks the prefix FENCING_PROXY_, because it is not a
+ * setting.
+ */
 export const POD_IP_VARIABLE = 'FENCING_POD_IP'
 
-/** The address may be IPv6. The proxy accepts the brackets around an IPv4 address too. */
+/**
+ * The Pod's address as the host of a URL. It is in brackets because it may be IPv6. The proxy
+ * accepts brackets around an IPv4 address too.
+ */
 export const POD_ADDRESS = `[$(${POD_IP_VARIABLE})]`
 
 export function appUrl(address: 'loopback' | 'pod' | undefined, port: number): string {

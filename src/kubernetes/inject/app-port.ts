@@ -1,4 +1,4 @@
-/** Finds the port to fence, and the new name for it. Pure. */
+/** Finds the app's port to fence, and chooses its name after injection. Pure. */
 import { portOfAppUrl } from './app-address.ts'
 import { deny, isDenied, type Denied } from './denial.ts'
 import { isOtherSidecar } from './mesh.ts'
@@ -22,9 +22,12 @@ export interface AppPort {
   readonly portIndex: number
   /** The name that the port had before any injection; empty if it had none. */
   readonly originalName: string
-  /** The name that it gets. */
+  /** The port's name after injection. It differs from `originalName` only with `named-port`. */
   readonly newName: string
-  /** The port on which the sidecar listens: this one, if the app listens on a socket instead. */
+  /**
+   * The port on which the sidecar listens. It equals the declared port if the app moves to another
+   * port or a socket.
+   */
   readonly proxyPort: number
   /** Why this may be the wrong port. */
   readonly risk?: Denied | undefined
@@ -44,7 +47,7 @@ export function findAppPort(
 }
 
 interface Declared extends Omit<AppPort, 'newName' | 'proxyPort'> {
-  /** Whether an earlier injection has chosen it. */
+  /** Whether an earlier injection fenced this port. */
   readonly isFenced: boolean
 }
 
@@ -104,7 +107,7 @@ function choose(declared: readonly Declared[], wanted: PodSettings): Declared | 
   )
   // HTTP/3 declares the same number for UDP as well.
   const found = candidates.filter(({ port }) => isTcp(port))
-  // Others may have added containers since the port was chosen, and the choice must not change.
+  // Prefer the port that is already fenced, even if containers have been added since.
   const kept = found.find(({ isFenced }) => isFenced)
   const isClear = asked === undefined || found.length === 1
   const sure = kept ?? (isClear ? findApi(found) : undefined)
@@ -182,12 +185,18 @@ function chooseName(pod: Pod, wanted: PodSettings, { port, originalName }: Decla
   }
 }
 
-/** At most 15 characters, and no two hyphens together (RFC 6335). */
+/**
+ * Appends `-app` and the suffix. A port name has at most 15 characters, and no two hyphens together
+ * (RFC 6335).
+ */
 function appName(name: string, suffix: string): string {
   return `${name.slice(0, 11 - suffix.length).replace(/-$/, '')}-app${suffix}`
 }
 
-/** Finds a second owner of a port name or number, and a hostPort: each could let traffic bypass the fence. */
+/**
+ * Refuses the Pod if a port name or number that the fence needs is already in use, or if a hostPort
+ * bypasses the steering. Each could let traffic bypass the fence.
+ */
 function findConflict(pod: Pod, wanted: PodSettings, app: AppPort): Denied | undefined {
   for (const key of ['proxy-port', 'admin-port'] as const) {
     const number = wanted[key]

@@ -4,7 +4,10 @@ import type { Path } from '../model/jsonpatch.ts'
 export interface Denied {
   readonly kind: 'denied'
   readonly reason: string
-  /** Set if the reason is that the app's port has no name: its number, and its place in the Pod. */
+  /**
+   * Set if the Pod is refused because the app's port has no name. Holds the port's number, and its
+   * path in the Pod.
+   */
   readonly nameless?: { readonly number: number; readonly path: Path }
 }
 

@@ -1,4 +1,7 @@
-/** Keeps our own volumes from blocking the Cluster Autoscaler, which by default moves no Pod with an emptyDir. Pure. */
+/**
+ * Keeps our own volumes from blocking the Cluster Autoscaler, which by default evicts no Pod with
+ * an emptyDir. Pure.
+ */
 import type { Draft } from '../model/jsonpatch.ts'
 import type { Container } from '../model/pod.ts'
 import type { PodSettings } from './settings.ts'
@@ -6,7 +9,10 @@ import { DATA_VOLUME, SOCKET_VOLUME } from './sidecar.ts'
 
 const SAFE_VOLUMES = 'cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes'
 
-/** Lists nothing for SQLite. Its marks may be on an emptyDir of any name, and an eviction would delete them. */
+/**
+ * Annotates our emptyDirs as safe to evict. Does nothing with SQLite: the marks may be on an
+ * emptyDir of any name, and an eviction would delete them.
+ */
 export function allowEviction(draft: Draft, { store }: PodSettings, sidecar: Container): void {
   if (store === 'sqlite') return
   const listed = draft.pod.metadata?.annotations?.[SAFE_VOLUMES] ?? ''

@@ -22,9 +22,9 @@ function runsProxy({ args, ports }: Container): boolean {
 }
 
 /**
- * Returns the present image if another webhook has pointed ours to a mirror, or pinned its digest.
- * That webhook may not run again, and the nodes may be unable to pull the original. This gives a Pod
- * no new power: the `image` annotation can name any image.
+ * Returns the present image if another webhook has redirected ours to a mirror, or pinned its
+ * digest. That webhook may not run again, and the nodes may be unable to pull the original. This
+ * grants a Pod no new privilege, because the `image` annotation can already specify any image.
  */
 export function keepMirror(present: Container | undefined, ours: string): string {
   const image = present?.image ?? ours
@@ -37,7 +37,10 @@ export function keepMirror(present: Container | undefined, ours: string): string
   return isPinned || `-${found.tag ?? 'latest'}-`.includes(`-${tag}-`) ? image : ours
 }
 
-/** Webhooks that check signatures write `index.docker.io/` before images of Docker Hub. */
+/**
+ * Splits an image reference. Removes Docker Hub's prefix, because webhooks that check signatures
+ * add `index.docker.io/`.
+ */
 function parse(image: string) {
   const [tagged = '', digest] = image.split('@')
   const [name = '', tag] = tagged.split(/:(?=[^:/]*$)/)

@@ -1,8 +1,9 @@
 /**
  * Compatibility with other injectors, such as Istio, Linkerd and Dapr. Pure.
  *
- * The API server calls webhooks in the order of their configurations' names, and ours again if a
- * later one has changed the Pod. So all of this works before and after the others.
+ * The API server calls webhooks in the order of their configurations' names. It calls ours again if
+ * a later one has changed the Pod. So this code must work whether it runs before or after the other
+ * injectors.
  */
 import * as z from 'zod'
 import type { Draft } from '../model/jsonpatch.ts'
@@ -11,7 +12,7 @@ import { SIDECAR } from './sidecar.ts'
 
 /**
  * Containers that other injectors add, and whose ports are never the app's. The list is short on
- * purpose: a Pod with a container that is not here, and that could be the app, is refused.
+ * purpose: if an unlisted container could be the app, the Pod is refused.
  */
 const SIDECARS = ['istio-proxy', 'linkerd-proxy', 'daprd', 'kuma-sidecar', 'consul-dataplane']
 
@@ -23,8 +24,8 @@ export function isOtherSidecar({ name }: Container): boolean {
 const MESHES = [
   {
     proxy: 'istio-proxy',
-    // The list is an argument of the container that sets the iptables rules. If a CNI plugin sets
-    // them, it reads the annotation.
+    // The excluded ports are an argument of this container, which sets the iptables rules. If a CNI
+    // plugin sets the rules instead, it reads the annotation.
     setup: 'istio-init',
     flag: '-d',
     annotation: 'traffic.sidecar.istio.io/excludeInboundPorts',
@@ -38,9 +39,9 @@ const MESHES = [
 ]
 
 /**
- * Excludes the admin port from the mesh, so that Prometheus and the kubelet can reach it from outside the
- * mesh. Also, some mesh proxies connect over loopback, and the admin port exposes more to loopback
- * clients.
+ * Excludes the admin port from the mesh, so that Prometheus and the kubelet can reach it from
+ * outside the mesh. Also, some mesh proxies connect over loopback, and the admin port exposes more
+ * to loopback clients.
  */
 export function keepOutOfMesh(draft: Draft, adminPort: number): void {
   for (const { proxy, setup, flag, annotation } of MESHES) {
@@ -66,8 +67,8 @@ function addPort(list: string | undefined, port: number): string {
 }
 
 /**
- * Where a native sidecar belongs among the init containers: before the user's, and after the proxy of
- * a mesh. So the store can be reached through the mesh from the start until the sidecar has stopped.
+ * The index for a native sidecar among the init containers: before the user's, and after a mesh's
+ * proxy. The sidecar can then reach its store through the mesh for as long as it runs.
  */
 export function findNativePlace({ spec }: Pod): number {
   const isProxy = ({ name }: Container) => MESHES.some(({ proxy }) => proxy === name)
@@ -83,14 +84,15 @@ const Probers = z.record(
 const PROBES = ['startupProbe', 'readinessProbe', 'livenessProbe'] as const
 
 /**
- * Keeps the sidecar's probes that Istio has rewritten to use its agent. The agent must probe exactly our
- * path and port. Otherwise the rewrite could hide a broken sidecar.
+ * Keeps the sidecar's probes that Istio has rewritten to use its agent. The agent must probe
+ * exactly our path and port. Otherwise the rewrite could hide a broken sidecar.
  */
 export function keepProbes(pod: Pod, sidecar: Container, native: boolean): Container {
   const agent = findContainer(pod, 'istio-proxy')
   const present = findContainer(pod, SIDECAR)
   if (agent === undefined || present === undefined) return sidecar
-  // The agent would start only after the startup probe of a native sidecar that comes before it.
+  // A probe through the agent would deadlock if our native sidecar comes first: the agent starts
+  // only after our startup probe has succeeded.
   const isFirst = present.list === 'initContainers' && present.index < agent.index
   if (native && (agent.list === 'containers' || isFirst)) return sidecar
 
@@ -110,9 +112,9 @@ export function keepProbes(pod: Pod, sidecar: Container, native: boolean): Conta
 }
 
 /**
- * Returns our sidecar with the resources that a VerticalPodAutoscaler has given it. It evicts Pods
- * whose resources differ from its recommendation, so restoring ours would cause an eviction loop (kubernetes
- * autoscaler #7641).
+ * Returns our sidecar with the resources that a VerticalPodAutoscaler has given it. The autoscaler
+ * evicts Pods whose resources differ from its recommendation, so restoring ours would cause an
+ * eviction loop (kubernetes autoscaler #7641).
  */
 export function keepResources(pod: Pod, sidecar: Container): Container {
   const resources = findContainer(pod, SIDECAR)?.container.resources
@@ -129,8 +131,8 @@ function parseJson(text: unknown): unknown {
 }
 
 /**
- * Dapr calls the app over loopback, where only a redirection would steer its calls to the fence.
- * `appPort` is where the app listens.
+ * Warns if Dapr calls the app directly. Dapr connects over loopback, where only a redirect would
+ * steer its calls to the fence. `appPort` is where the app listens.
  */
 export function warnOfDapr(pod: Pod, appPort: number | undefined, proxyPort: number): string {
   const port = pod.metadata?.annotations?.['dapr.io/app-port']

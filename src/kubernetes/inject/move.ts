@@ -13,11 +13,11 @@ import { SIDECAR } from './sidecar.ts'
 export interface Move {
   /** Where the app listens. */
   readonly port: number
-  /** Whether the injector moves it. If the user has moved it, its container stays unchanged. */
+  /** False if the user has moved the app. Its container then stays unchanged. */
   readonly isOurs: boolean
-  /** Where the app listened after an earlier injection, if that had moved it. */
+  /** The port to which an earlier injection moved the app, if any. */
   readonly former: number | undefined
-  /** What changes in the environment of the app. Without an index, the variable is new. */
+  /** The changes to the app's environment variables. A change without an index adds a variable. */
   readonly env: readonly Change[]
 }
 
@@ -27,10 +27,10 @@ interface Change {
   readonly value: string
 }
 
-/** Service meshes and our own ports leave this one free. */
+/** The first port to try for the app. Service meshes and our default ports leave it free. */
 const FIRST_FREE = 15082
 
-/** `former` is the sidecar of an earlier injection, if there was one. */
+/** `formerSidecar` is the sidecar of an earlier injection, if there was one. */
 export function planMove(
   pod: Pod,
   wanted: PodSettings,
@@ -41,7 +41,7 @@ export function planMove(
   const former = findFormer(pod, formerSidecar)
   const { 'port-variable': variable, 'app-moved-to': asked, 'app-socket': socket } = wanted
   if (variable === undefined && asked === undefined) {
-    // An earlier injection may have moved the app, and its Pod now asks for another steering.
+    // Undo the move of an earlier injection, if the Pod has switched to another steering.
     const env = former === undefined || socket !== undefined ? [] : moveBack(app, former)
     return { port: declared, isOurs: true, former, env }
   }
@@ -83,7 +83,7 @@ function choosePort(pod: Pod, wanted: PodSettings, app: AppPort): { port: number
   }
   if (asked === adminPort) return refuse("the sidecar's admin-port")
   const owner = ownerOf(pod, asked)
-  // An app that its owner has moved may declare where it listens now.
+  // If the user has moved the app, its container may declare the new port.
   const isOwn = owner === app.container && wanted['port-variable'] === undefined
   return owner === undefined || isOwn ? { port: asked } : refuse(`container ${owner.name}`)
 }
@@ -132,7 +132,7 @@ function moveBack({ container, port }: AppPort, former: number): Change[] {
   })
 }
 
-/** Undefined if the text has none of the numbers. */
+/** Replaces each of the numbers `from` in the text with `to`. Undefined if none of them occurs. */
 function renumber(
   text: string,
   from: readonly (number | undefined)[],

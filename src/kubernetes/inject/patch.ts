@@ -1,11 +1,11 @@
 /**
  * Decides how a Pod gets its fence, or why it is refused. Pure.
  *
- * A Pod that asks for a fence gets a complete one or does not start: in doubt, it is denied.
+ * A Pod that asks for a fence gets a complete one or does not start. In doubt, it is refused.
  *
  * A Pod may have been injected before. Its plan is then the same as for the original Pod, and the
- * patch holds only what differs from the plan. An earlier injection is detected from the containers,
- * because anybody can write annotations.
+ * patch contains only what differs from the plan. An earlier injection is detected from the
+ * containers, because anybody can write annotations.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { parseBoolean } from '../../base/boolean.ts'
@@ -30,7 +30,7 @@ import { REDIRECT, rewrite, SIDECAR } from './sidecar.ts'
 import { skipStoreProxies } from './store-proxy.ts'
 
 export type Decision =
-  /** The Pod asks for no fence; or, with a warning, it is of a kind that cannot have one. */
+  /** The Pod asks for no fence, or is of a kind that cannot have one. The latter gets a warning. */
   { readonly kind: 'ignored'; readonly warning: string | undefined } | Injected | Denied
 
 export interface Injected {
@@ -41,7 +41,9 @@ export interface Injected {
   readonly patch: readonly Operation[]
   /** The message that lists the steering options, if the Pod has not chosen one. */
   readonly unsteered: string | undefined
-  /** The reasons for which a strict injector would have refused the Pod, apart from its steering. */
+  /**
+   * The reasons for which a strict injector would have refused the Pod, apart from its steering.
+   */
   readonly risks: readonly string[]
   readonly warning: string
 }
@@ -108,7 +110,10 @@ export function decide(
   return { kind: 'injected', pod: draft.pod, patch: draft.operations, unsteered, risks, warning }
 }
 
-/** Servers before 1.28 call a webhook by label only. A Pod with the label is meant to be fenced. */
+/**
+ * Refuses a Pod that has the `inject` label but not the annotation. Servers before 1.28 call a
+ * webhook by label only, so a Pod with the label is meant to be fenced.
+ */
 function checkLabel(pod: Pod, prefix: string): Decision {
   const key = `${prefix}/inject`
   const { labels, annotations } = pod.metadata ?? {}
@@ -159,8 +164,8 @@ function updateActions(draft: Draft, { app, move }: Plan): void {
     for (const kind of ['httpGet', 'tcpSocket'] as const) {
       const { port, host } = action?.[kind] ?? {}
       if (port === undefined) continue
-      // An HTTP probe passes through the sidecar. A TCP probe would find the sidecar alive, not the
-      // app. And a hook may run while the sidecar does not.
+      // An HTTP probe can pass through the sidecar. A TCP probe must target the app, or it would
+      // test only the sidecar. So must a hook, which may run while the sidecar is not running.
       const needsApp = !host && (kind === 'tcpSocket' || at[0] === 'lifecycle')
       const now = follow(port, app, move, needsApp)
       if (now === port) continue
@@ -169,7 +174,7 @@ function updateActions(draft: Draft, { app, move }: Plan): void {
   }
 }
 
-/** The port to name in place of `reference`. */
+/** The port name or number that replaces `reference` in a probe or hook. */
 function follow(
   reference: string | number,
   { port, originalName, newName }: AppPort,
@@ -193,8 +198,8 @@ function mountSocketFolder(draft: Draft, { app, upstream }: Plan): void {
 function placeContainers(draft: Draft, plan: Plan, store: string): void {
   const { native, redirect } = plan
   const sidecar = keepResources(draft.pod, keepProbes(draft.pod, plan.sidecar, native))
-  // A native sidecar comes before the user's init containers, so that they can reach it. Any other
-  // comes last, since some tools take the first container for the app.
+  // A native sidecar comes before the user's init containers, so that they can reach it. An
+  // ordinary sidecar comes last, because some tools treat the first container as the app.
   const first = native ? followStoreProxies(draft, store) : 0
   if (native) place(draft, sidecar, 'initContainers', first)
   else place(draft, sidecar, 'containers', draft.pod.spec.containers.length)
@@ -202,12 +207,15 @@ function placeContainers(draft: Draft, plan: Plan, store: string): void {
     place(draft, redirect, 'initContainers', native ? first + 1 : 0)
     return
   }
-  // An earlier injection with another steering may have left one.
+  // An earlier injection with another steering may have left a redirect container.
   const left = findContainer(draft.pod, REDIRECT)
   if (left !== undefined) remove(draft, left)
 }
 
-/** Returns the index for a native sidecar. One that is already there moves behind the proxies of its store. */
+/**
+ * Returns the index for a native sidecar. If the sidecar is already present before its store's
+ * proxies, moves it behind them.
+ */
 function followStoreProxies(draft: Draft, store: string): number {
   const start = findNativePlace(draft.pod)
   const end = skipStoreProxies(draft.pod, start, store)

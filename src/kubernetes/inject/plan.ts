@@ -20,14 +20,14 @@ export interface Plan {
   readonly upstream: Upstream
   readonly sidecar: Container
   readonly native: boolean
-  /** The container that redirects; undefined with any other steering. */
+  /** The init container that sets up the redirect. Undefined with any other steering. */
   readonly redirect: Container | undefined
   readonly newVolumes: readonly Volume[]
   readonly newSysctls: readonly Sysctl[]
   /**
-   * The message that lists the steering options, if the Pod has not chosen one. A strict webhook refuses the Pod
-   * then: by default clients connect to another port, and only `inject -f` can change their Services
-   * and NetworkPolicies for that.
+   * The message that lists the steering options, if the Pod has not chosen one. A strict webhook
+   * refuses such a Pod: with the default steering, clients connect to another port, and only
+   * `inject -f` can adapt Services and NetworkPolicies to that.
    */
   readonly unsteered: string | undefined
   /** The reasons for which a strict injector would have refused the Pod. */
@@ -124,11 +124,15 @@ export function planFence(
 
 function choosePortName({ steering }: PodSettings, { originalName }: AppPort): string | undefined {
   if (steering === 'named-port') return originalName
-  // The app's container declares the port that the sidecar takes over. The API server warns of duplicates.
+  // With `same-port`, the app's container already declares the sidecar's port. The API server would
+  // warn of a duplicate.
   return steering === 'same-port' ? undefined : OWN_PORT_NAME
 }
 
-/** A StatefulSet may be scaled up at any time, manually or by an autoscaler. */
+/**
+ * Refuses a StatefulSet's Pod with a SQLite store, unless its ordinal is 0. A StatefulSet may be
+ * scaled up at any time, manually or by an autoscaler.
+ */
 function findSecondReplica({ metadata }: Pod, { store }: PodSettings): Denied | undefined {
   const set = metadata?.ownerReferences?.find(({ kind }) => kind === 'StatefulSet')
   const name = metadata?.name ?? ''
@@ -145,8 +149,9 @@ function chooseImage(pod: Pod, name: string, ours: string, injector: Injector): 
 }
 
 /**
- * Native sidecars exist since Kubernetes 1.29. Before 1.33 a Service does not find their ports by
- * name (kubernetes #127976, #128850). Much older servers drop the field that makes them native.
+ * Decides whether the sidecar is native. Native sidecars exist since Kubernetes 1.29. Before 1.33 a
+ * Service does not find their ports by name (kubernetes #127976, #128850). Much older servers drop
+ * the field that makes them native.
  */
 function chooseMode(
   pod: Pod,
@@ -179,11 +184,12 @@ function chooseMode(
 const LOWEST_FREE_PORT = 'net.ipv4.ip_unprivileged_port_start'
 
 /**
- * Lets the sidecar listen on a port below 1024, though it is not root. Since Kubernetes 1.22 every
- * Pod may set this, also under the `restricted` Pod Security Standard (kubernetes #103326).
+ * Returns the sysctl that lets the sidecar listen on a port below 1024 without being root. Since
+ * Kubernetes 1.22 every Pod may set it, even under the `restricted` Pod Security Standard
+ * (kubernetes #103326).
  *
- * It is set to 0, as many container runtimes do by themselves. A higher value could take a port from
- * another container.
+ * Its value is 0, which many container runtimes use by default. A higher value could stop another
+ * container from binding its port.
  */
 function openLowPorts(
   pod: Pod,
@@ -208,7 +214,10 @@ function openLowPorts(
   )
 }
 
-/** The proxy must stop before the kubelet kills it: after a kill, its next start has to settle. */
+/**
+ * Chooses a shutdown timeout that lets the proxy stop before the kubelet kills it. After a kill,
+ * the next start has to wait for writes to settle.
+ */
 function chooseShutdown(
   pod: Pod,
   wanted: PodSettings,

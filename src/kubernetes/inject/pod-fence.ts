@@ -17,37 +17,53 @@ import { ADMIN_PORT_NAME, OWN_PORT_NAME, REDIRECT } from './sidecar.ts'
 /** The fence of a Pod, read from its containers, injected or not. */
 export interface PodFence {
   readonly proxyPort: number
-  /** The name that the sidecar gives to that port, if it declares it. */
+  /** The name of `proxyPort`, if the sidecar declares that port. */
   readonly portName: string | undefined
-  /** The port that clients connect to: the app's, if it is redirected. */
+  /**
+   * The port that clients connect to: the app's port if it is redirected, otherwise `proxyPort`.
+   */
   readonly entryPort: number
-  /** The app's port, unless it listens on a Unix socket. */
+  /**
+   * The app's port. Undefined if the app listens on a Unix socket or outside the Pod, or if its
+   * address is unknown.
+   */
   readonly appPort: number | undefined
   /**
-   * The app's port, if connections from outside the Pod reach it. They do not if they are redirected
-   * to the proxy.
+   * The app's port, if connections from outside the Pod reach it. They do not if they are
+   * redirected to the proxy.
    */
   readonly openPort: number | undefined
   /** The app's port, if the Pod's other containers reach it without the fence. */
   readonly localPort: number | undefined
-  /** Whether the sidecar is an init container. Some network plugins do not find its port by name. */
+  /**
+   * Whether the sidecar is an init container. Some network plugins do not find its port by name.
+   */
   readonly native: boolean
   /** The volume with the app's socket, if it listens on one. */
   readonly socketVolume: string | undefined
-  /** Whether the store is SQLite. If the settings do not say, a claim for the marks counts as evidence. */
+  /**
+   * Whether the store is SQLite. If the store's type is unknown, a claim mounted at SQLite's path
+   * counts as evidence.
+   */
   readonly hasOwnStore: boolean
   /** Whether a volume is mounted where SQLite would keep the marks. */
   readonly mountsStore: boolean
-  /** The volume with the marks; undefined if a StatefulSet is going to add it, or without a store of its own. */
+  /**
+   * The volume with the marks. Undefined if none is mounted, if a StatefulSet is going to add it,
+   * or unless `hasOwnStore`.
+   */
   readonly storeVolume: Volume | undefined
   /**
-   * The store that replicas share, such as `postgres jobs_api (Secret jobs-db-app)`. Pods with the same one
-   * are one fence. Undefined if the Pod has a store of its own, or if that is not known.
+   * The store that replicas share, such as `postgres jobs_api (Secret jobs-db-app)`. Pods with the
+   * same one are one fence. Undefined if the Pod has a store of its own, or if that is not known.
    */
   readonly sharedStore: string | undefined
 }
 
-/** Undefined if no container has the name of our sidecar and runs the proxy. It guesses ports that are not known. */
+/**
+ * Returns undefined if the Pod has no sidecar that runs the proxy with an upstream. Ports that the
+ * settings do not reveal are guessed.
+ */
 export function readFence(
   pod: Pod,
   settings: SidecarSettings | undefined = readSidecarSettings(pod),
@@ -90,7 +106,10 @@ export function readFence(
   }
 }
 
-/** Whether the sidecar forwards every write. A `mode: observe` in its configuration file cannot be seen here. */
+/**
+ * Whether the sidecar runs with `--observe`. A `mode: observe` in its configuration file cannot be
+ * seen here.
+ */
 export function observes(pod: Pod): boolean {
   return readSidecarSettings(pod)?.observes ?? false
 }
@@ -111,7 +130,7 @@ function readSharedStore(pod: Pod, settings: SidecarSettings): string | undefine
     type === 'postgres'
       ? (settings.text('store.schema') ?? 'fencing')
       : (settings.text('store.prefix') ?? '/fencing/')
-  // The same name in two databases is two fences.
+  // Include the server, because the same name in two databases means two fences.
   const server = secretOf(pod, settings) ?? serverOf(settings)
   return `${type} ${place}${server === '' ? '' : ` (${server})`}`
 }
@@ -154,7 +173,10 @@ export function isValidUpstream(text: string): boolean {
 
 const LOCAL_URL = /^http(s?):\/\/(\[?127\.[\d.]+\]?|localhost|\[::1\]|0\.0\.0\.0)(?=[:/]|$)/i
 
-/** Where the app listens in this Pod. If only an unknown file says so, the Pod's first port counts. */
+/**
+ * The port on which the app listens in this Pod. If the upstream can only be in a file that cannot
+ * be read, assumes the first TCP port of the other containers.
+ */
 function appPortOf(pod: Pod, settings: SidecarSettings): number | undefined {
   const upstream = settings.text('upstream.url')?.trim() ?? ''
   if (upstream === '' && settings.hasFile) {

@@ -1,22 +1,22 @@
 /**
- * Keeps a sidecar that is not native serving for as long as the app does. Pure.
+ * Keeps an ordinary (not native) sidecar serving for as long as the app does. Pure.
  *
  * The kubelet stops all ordinary containers at once, but sends each its SIGTERM only after its own
- * preStop hook. Ours ends when the app no longer accepts connections. It is a script, so that it also
- * works in the image of an earlier release.
+ * preStop hook. Our hook ends when the app stops accepting connections. It is an inline script, so
+ * that it also works in the image of an earlier release.
  */
 import { POD_ADDRESS, POD_IP_VARIABLE } from './app-address.ts'
 
 /** The part of the grace period that is left for a clean stop, if the app never stops listening. */
 const RESERVE_SECONDS = 3
 
-/** `upstream` is in the syntax of `--upstream`. */
+/** Returns the command of the preStop hook. `upstream` is in the syntax of `--upstream`. */
 export function waitForApp(upstream: string, graceSeconds: number): string[] {
   const limitMs = Math.max(0, graceSeconds - RESERVE_SECONDS) * 1000
   const script = [
     `setTimeout(process.exit, ${Math.min(limitMs, 2 ** 31 - 1)});`,
     `const poll = () => net.connect(${connectArguments(upstream)}, function () { this.destroy() })`,
-    // Other errors can come from an app that is busy.
+    // Only these errors show that the app has stopped. A busy app can cause others.
     `.on('error', (error) => ['ECONNREFUSED', 'ENOENT'].includes(error.code) && process.exit())`,
     `.on('close', () => setTimeout(poll, 250));`,
     'poll()',

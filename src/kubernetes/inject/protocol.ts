@@ -1,4 +1,7 @@
-/** Detects which ports serve plain HTTP/1, the only protocol that an injected sidecar supports. Pure. */
+/**
+ * Detects which ports serve plain HTTP/1, the only protocol that an injected sidecar supports.
+ * Pure.
+ */
 import { programOf, type Container, type Port } from '../model/pod.ts'
 
 export interface Candidate {
@@ -8,7 +11,10 @@ export interface Candidate {
   readonly originalName: string
 }
 
-/** Matches the start of a segment of the port's name. SQL servers have more names than can be listed. */
+/**
+ * Matches port names that suggest another protocol, at the start of a segment. `sql` matches
+ * anywhere, because SQL servers have too many names to list.
+ */
 const OTHER_PROTOCOL =
   /sql|(^|-)(https|http2|h2c|grpc|tls|ssl|tcp|udp|redis|memcache|mongo|postgres|cassandra|cql|amqp|mqtt|stomp|kafka|nats|ldap|smtp|imap|pop3|ftp|sftp|ssh|dns|nfs|rpc|ajp|jmx|jdwp|epmd|transport|gossip|memberlist|raft|peer)/
 
@@ -29,17 +35,23 @@ export function namesMonitoring(name: string): boolean {
   )
 }
 
-/** The names of ports on which clients usually arrive. */
+/** Matches the names of ports to which clients usually connect. */
 const FRONT = /http|api|rest|web|www|proxy|tls|ssl/
 
-/** Whether the port belongs to a database, a broker or the like, and so carries no HTTP, not even inside TLS. */
+/**
+ * Whether the port belongs to a database, a broker or the like, and so carries no HTTP, not even
+ * inside TLS.
+ */
 export function carriesNoHttp({ name, containerPort }: Port): boolean {
   if (FRONT.test(name ?? '') || /h2c|rpc|tcp|ajp/.test(name ?? '') || containerPort % 1000 === 443)
     return false
   return OTHER_PROTOCOL.test(name ?? '') || OTHER_NUMBERS.includes(containerPort)
 }
 
-/** Whether the container is an exporter of metrics, by its name, its image or the names of all its ports. */
+/**
+ * Whether the container is an exporter of metrics, by its name, its image or the names of all its
+ * ports.
+ */
 export function isMonitor(container: Container): boolean {
   const ports = container.ports ?? []
   if (ports.some(({ name }) => FRONT.test(name ?? '') && !namesMonitoring(name ?? ''))) return false
@@ -51,7 +63,9 @@ export function isMonitor(container: Container): boolean {
 
 const APIS = /(^|-)(http|api|rest|web|www)(-|$)/
 
-/** Evidence that the port is not plain HTTP/1, such as "an HTTPS probe"; undefined if there is none. */
+/**
+ * Evidence that the port is not plain HTTP/1, such as "an HTTPS probe"; undefined if there is none.
+ */
 export function findObstacle(one: Candidate): string | undefined {
   const obstacle = findProbe(one)
   if (obstacle !== undefined || probesOf(one).includes('HTTP')) return obstacle
@@ -69,9 +83,9 @@ export function findProbe(one: Candidate): string | undefined {
 }
 
 /**
- * Infers the API's port when `app-port` is not set; undefined if that is ambiguous. Of several ports,
- * exactly one must look like an API. The others must use another protocol, or serve metrics or health
- * checks.
+ * Infers the API's port when `app-port` is not set; undefined if that is ambiguous. Of several
+ * ports, exactly one must look like an API. The others must use another protocol, or serve metrics
+ * or health checks.
  */
 export function findApi<T extends Candidate>(ports: readonly T[]): T | undefined {
   if (ports.length === 1) return ports[0]
@@ -79,7 +93,8 @@ export function findApi<T extends Candidate>(ports: readonly T[]): T | undefined
     (one) => findObstacle(one) === undefined && !MONITORING.test(one.originalName),
   )
   if (api === undefined || more.length > 0) return undefined
-  // `https-admin` beside `http-control` may be the API itself. `https` beside `http` is its twin.
+  // A port `https-admin` beside `http-control` may be the real API, so that is ambiguous. A port
+  // `https` beside `http` is only the same API over TLS.
   const twin = api.originalName.replace(/^http(?!s)/, 'https')
   if (ports.some(({ originalName: name }) => name.startsWith('https-') && name !== twin)) {
     return undefined

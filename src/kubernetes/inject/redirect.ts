@@ -1,12 +1,13 @@
 /**
  * Steering by redirection: nftables rules in the Pod's own network namespace. Pure.
  *
- * Every connection to the app's port goes to the proxy, regardless of its source and destination address.
- * Only those of the proxy's own user reach the app.
+ * Every connection to the app's port goes to the proxy, regardless of its source and destination
+ * address. Only connections made by the proxy's own user reach the app.
  *
- * A service mesh redirects, too, and forwards the connection from inside the Pod. Its rules have the
- * priority `dstnat`. Ours come after them, whichever were set first. So a connection passes the mesh,
- * which may have to decrypt it, then the fence, then the app.
+ * A service mesh also redirects connections, and then forwards them from inside the Pod. Its rules
+ * have the priority `dstnat`. Ours run after them, regardless of which were installed first. So a
+ * connection passes through the mesh, which may have to decrypt it, and then through the fence to
+ * the app.
  */
 
 /** Commands for `nft`. They run as one transaction, and a second run has the same result. */
@@ -30,8 +31,9 @@ table inet fence {
 const CHAIN = 'FENCE_INBOUND'
 
 /**
- * A shell script for the image in `--redirect-image`, which has iptables instead of nft. It redirects
- * only connections from outside the Pod. It fails if a rule cannot be set, and may run twice.
+ * A shell script for the image in `--redirect-image`, which has iptables instead of nft. It
+ * redirects only connections from outside the Pod. It fails if a rule cannot be set, and is safe to
+ * run twice.
  */
 export function iptablesScript(appPort: number, proxyPort: number): string {
   return `set -eu
@@ -48,7 +50,7 @@ if [ -r /proc/net/if_inet6 ] && read -r _ </proc/net/if_inet6; then redirect ip6
 `
 }
 
-/** Whether a container's command is one of the above. */
+/** Whether a container's command runs the output of `redirectRules` or `iptablesScript`. */
 export function setsOurRules(command: unknown): boolean {
   const script: unknown = Array.isArray(command) ? command.at(-1) : undefined
   return typeof script === 'string' && [CHAIN, 'table inet fence'].some((s) => script.includes(s))

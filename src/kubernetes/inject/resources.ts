@@ -12,7 +12,10 @@ import { REDIRECT, SIDECAR } from './sidecar.ts'
 const RESOURCES = ['cpu', 'memory'] as const
 type Resource = (typeof RESOURCES)[number]
 
-/** `beside` is our other container, if it runs at the same time. */
+/**
+ * Lowers the requests and limits of `ours` to fit the Pod's. `beside` is our other container, if
+ * both run at the same time.
+ */
 export function fitResources(pod: Pod, ours: Container, beside?: Container): Container {
   const budget = pod.spec.resources
   const fitted = {
@@ -38,7 +41,7 @@ export function fitResources(pod: Pod, ours: Container, beside?: Container): Con
   return { ...ours, resources: fitted }
 }
 
-/** Says so if the sidecar gets less than it requests. */
+/** Returns a warning if fitting has lowered the sidecar's requests. Otherwise returns ''. */
 export function warnOfResources(wanted: Container, fitted: Container): string {
   const short = RESOURCES.filter((one) => requestOf(fitted, one) < requestOf(wanted, one))
   if (short.length === 0) return ''
@@ -46,7 +49,10 @@ export function warnOfResources(wanted: Container, fitted: Container): string {
   return `the sidecar shares the Pod's spec.resources: leave it ${needs.join(' and ')}`
 }
 
-/** Says so if `sidecar` costs the Pod its QoS class Guaranteed. The Pod may already have our containers. */
+/**
+ * Returns a warning if `sidecar` makes the Pod lose the QoS class Guaranteed. The Pod may already
+ * contain our containers.
+ */
 export function warnOfClass(pod: Pod, sidecar: Container): string {
   // The class follows from the Pod's own resources, if it has any.
   const { requests, limits } = pod.spec.resources ?? {}
@@ -68,7 +74,10 @@ function isGuaranteed(container: Container): boolean {
   })
 }
 
-/** Native sidecars run all the time. Other init containers run one at a time, before the app. */
+/**
+ * The effective request of the containers that are not ours. Native sidecars run all the time.
+ * Other init containers run one at a time, before the app.
+ */
 function requestedByOthers(pod: Pod, resource: Resource): number {
   let [sidecars, main, init] = [0, 0, 0]
   for (const { list, container } of containersOf(pod)) {
@@ -86,7 +95,7 @@ function requestOf(container: Container | undefined, resource: Resource): number
   return amountOf(requests, resource) ?? amountOf(limits, resource) ?? 0
 }
 
-/** In thousandths, which is the precision of Kubernetes. */
+/** The amount in thousandths, which is the precision of Kubernetes. */
 function amountOf(amounts: Record<string, unknown> | null | undefined, resource: Resource) {
   const amount = parseQuantity(String(amounts?.[resource]))
   return amount === undefined ? undefined : Math.round(amount * 1000)

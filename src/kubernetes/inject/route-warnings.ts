@@ -14,7 +14,10 @@ export function routeWarnings(pod: Pod): string[] {
   return [...(settings?.observes === true ? [OBSERVING] : []), ...patternWarnings(settings)]
 }
 
-/** Covers the patterns of flags and variables. The proxy warns of those in its file. */
+/**
+ * Warns about the patterns given in flags and variables. The proxy itself warns about those in its
+ * configuration file.
+ */
 export function patternWarnings(settings: SidecarSettings | undefined): string[] {
   const routes = settings?.value('routes')
   if (!isList(routes) || settings?.configMapOf('routes') !== undefined) return []

@@ -33,9 +33,15 @@ export interface Injector {
   readonly image: string
   /** Whether that image also replaces a mirror's copy of it, in a Pod that was injected before. */
   readonly replacesMirrors?: boolean | undefined
-  /** An image with iptables and a shell, for `steering: redirect`. Default: nft in the sidecar's image. */
+  /**
+   * An image with iptables and a shell, for `steering: redirect`. Default: nft in the sidecar's
+   * image.
+   */
   readonly redirectImage?: string | undefined
-  /** Whether to refuse the risky Pods that the first build of 0.1.0 admitted. Otherwise they get a warning. */
+  /**
+   * Whether to refuse the risky Pods that the first build of 0.1.0 admitted. Otherwise they get a
+   * warning.
+   */
   readonly strict?: boolean | undefined
   /** The prefix of annotations and labels, without the slash. */
   readonly prefix: string
@@ -48,7 +54,9 @@ export interface Injector {
   readonly defaults?: Readonly<Record<string, string>> | undefined
   /** The Secrets that Pods need to pull the sidecar's image. */
   readonly pullSecrets?: readonly string[] | undefined
-  /** Whether the cluster gives each container its user, and refuses any other, as OpenShift does. */
+  /**
+   * Whether the cluster assigns each container's user ID and refuses any other, as OpenShift does.
+   */
   readonly assignsUsers?: boolean | undefined
 }
 
@@ -63,16 +71,19 @@ const PROXY_PORT = 15080
 /** Keys that the injector writes. It does not read them, since anybody can write them. */
 export const WRITTEN = ['status', 'fenced']
 
-/** Only root may listen on the ports below. */
+/** Only root may listen on lower ports. */
 export const LOWEST_PORT = 1024
 
-/** Where the app listens, if it has left its port to the sidecar. */
+/** The annotations that say where the app listens after leaving its port to the sidecar. */
 const MOVED = ['app-socket', 'port-variable', 'app-moved-to'] as const
 
-/** Each of these gives all routes. */
+/** Each of these annotations defines all routes, so they exclude each other. */
 const ROUTES = ['config', 'scope', 'declare'] as const
 
-/** The keys of a store that replicas share, and those of SQLite. */
+/**
+ * The annotations that a shared store requires. `SHARED_STORE` lists those that apply only to a
+ * shared store, and `VOLUME` those that apply only to SQLite.
+ */
 const NEEDED = ['store-name', 'store-secret', 'settle'] as const
 const SHARED_STORE = ['store-name', 'store-secret', 'store-ca'] as const
 const VOLUME = ['store-volume', 'store-claim', 'allow-ephemeral-store'] as const
@@ -162,7 +173,7 @@ const Annotations = z
       }
     }
     for (const key of needed) {
-      // The ConfigMap may have it. If not, the proxy says so when it starts.
+      // The ConfigMap may set `settle`. If it does not, the proxy reports that at startup.
       if (key === 'settle' && given.config !== undefined) continue
       if (given[key] === undefined) {
         refuse(key, `store: "${given.store}" needs it; ${WHY_NEEDED[key]}`)
@@ -192,7 +203,7 @@ const Annotations = z
     }
   })
 
-/** With the defaults that depend on other annotations. */
+/** Adds the defaults that depend on other annotations. */
 const Completed = Annotations.transform((given) => {
   // The sidecar listens on the app's port, so that no traffic has to be steered to it.
   if (MOVED.some((key) => given[key] !== undefined)) {
@@ -244,10 +255,13 @@ export function errorsInDefaults(defaults: Readonly<Record<string, string>>): st
   return parsed.error?.issues.map((issue) => describe(issue, defaults)) ?? []
 }
 
-/** These take the name of an object. People may paste its content instead. */
+/**
+ * These annotations take an object's name. Users may paste its content instead, so errors do not
+ * quote their values.
+ */
 const CAN_HOLD_SECRET = ['store-secret', 'store-ca', 'client-keys', 'config']
 
-/** The key, its value unless that may be a secret, and what is valid. */
+/** Formats an error: the key, its value unless that may be a secret, and what is valid. */
 function describe({ path, message }: z.core.$ZodIssue, given: Readonly<Record<string, string>>) {
   const key = String(path[0])
   const value = given[key]
@@ -267,7 +281,8 @@ function withoutPrefix(all: Texts, prefix: string) {
 
 function asks(given: Readonly<Record<string, string>>): boolean {
   if (given.inject !== undefined) return parseBoolean(given.inject) !== false
-  // Known keys ask for nothing without `inject`. An unknown key may be a misspelt `inject`.
+  // Without `inject`, known keys do not ask for a fence. An unknown key does, because it may be a
+  // misspelt `inject`.
   return !Object.keys(given).every((key) => KEYS.includes(key))
 }
 

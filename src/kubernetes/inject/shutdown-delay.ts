@@ -1,4 +1,4 @@
-/** Finds a `shutdownDelay` in a sidecar that stops after its app, injected or not. Pure. */
+/** Warns about a `shutdownDelay` in a sidecar, injected or not, that stops after its app. Pure. */
 import { parseDuration } from '../../base/duration.ts'
 import { sidecarDelayWarning } from '../../config/shutdown-delay.ts'
 import type { SidecarSettings } from './sidecar-settings.ts'

@@ -1,7 +1,8 @@
 /**
  * Reads the settings of a Pod's sidecar, injected or not. Pure.
  *
- * The proxy's own code merges the flags, the variables and the file, so their names and their order are the proxy's.
+ * The flags, the variables and the file are merged by the proxy's own code, so the same names and
+ * precedence apply.
  */
 import { posix } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -20,16 +21,16 @@ import type { Container, Placed, Pod } from '../model/pod.ts'
 import { DATA, findSidecar } from './sidecar.ts'
 
 export interface SidecarSettings extends Placed {
-  /** Whether it has `--observe`. */
+  /** Whether the sidecar runs with `--observe`. */
   readonly observes: boolean
   readonly hasFile: boolean
-  /** Whether that file is in the input, and cannot be parsed. */
+  /** Whether the configuration file is in the input, but cannot be parsed. */
   readonly hasBrokenFile: boolean
-  /** The sources of settings that are not known, such as `Secret db`. */
+  /** The sources of settings that cannot be read here, such as `Secret db`. */
   readonly unread: readonly string[]
   /** The value of a key such as `upstream.url`, unchecked and without defaults. */
   value(key: string): unknown
-  /** The same, if it is a string or a number. */
+  /** Like `value`, but returns a string or number as text, and undefined for anything else. */
   text(key: string): string | undefined
   /** Whether the value, or the lack of one, is certain. */
   isKnown(key: string): boolean
@@ -39,7 +40,10 @@ export interface SidecarSettings extends Placed {
 
 const VARIABLES = variablesOf(Settings)
 
-/** Undefined if the Pod has no sidecar, or if that does not run `serve` in a way that can be read. */
+/**
+ * Returns undefined if the Pod has no sidecar, or if its command line is not recognisable as
+ * `serve`.
+ */
 export function readSidecarSettings(
   pod: Pod,
   configMaps: ConfigMaps = NO_CONFIG_MAPS,
@@ -57,7 +61,7 @@ export function readSidecarSettings(
     path === undefined
       ? undefined
       : filesOf(pod, placed.container, configMaps).findLast((one) => one.path === path)
-  // With a text, `merge` opens no file of this machine.
+  // `merge` always gets the file's text, so that it does not open a local file.
   const mergeWith = (text: string) =>
     merge({ file: name, text, env, flags }, Settings, VARIABLES).given
   const withFile = file && mergeWith(file.text)
@@ -85,12 +89,18 @@ export function readSidecarSettings(
   }
 }
 
-/** Relative paths begin at the working directory, which in the image is the data folder. */
+/**
+ * Resolves a path against the container's working directory. The image's default is the data
+ * directory.
+ */
 export function resolvePath({ workingDir }: Container, path: string): string {
   return posix.resolve('/', typeof workingDir === 'string' && workingDir ? workingDir : DATA, path)
 }
 
-/** The value of a flag as an earlier injection wrote it: in an argument of its own. Empty if there is none. */
+/**
+ * The argument that follows `flag`, which is how the injector writes a flag's value. Empty if there
+ * is none.
+ */
 export function injectedValue(sidecar: Container | undefined, flag: string): string {
   const args = sidecar?.args ?? []
   return args.includes(flag) ? (args[args.indexOf(flag) + 1] ?? '') : ''
@@ -114,9 +124,12 @@ type ServeFlags = Flags & { readonly config?: string }
 /** The program's name, or its script in the image. */
 const PROGRAM = /(^|\/)(fencing-proxy|dist\/cli\.js)$/
 
-/** Undefined if the container runs another program, or another command of ours. */
+/**
+ * Parses the flags of `serve`. Undefined if the container runs another program, or another command
+ * of ours.
+ */
 export function serveFlagsOf({ command, args }: Environment): ServeFlags | undefined {
-  // The image's own arguments.
+  // The container runs with the image's default arguments.
   if (command.length + args.length === 0) return { data: DATA }
   const all = [...command, ...args]
   const start = command.length === 0 ? 0 : all.findIndex((word) => PROGRAM.test(word)) + 1

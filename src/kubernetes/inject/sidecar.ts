@@ -18,7 +18,10 @@ import type { PodSettings } from './settings.ts'
 export const SIDECAR = 'fencing-proxy'
 export const REDIRECT = 'fence-redirect'
 export const ADMIN_PORT_NAME = 'fence-admin'
-/** The proxy port's name, unless it takes over the app's. No other container may have a port of this name. */
+/**
+ * The proxy port's name, unless it takes over the app's. No other container may have a port of this
+ * name.
+ */
 export const OWN_PORT_NAME = 'fence-http'
 export const STORE_VOLUME = 'fence-store'
 export const DATA_VOLUME = 'fence-data'
@@ -28,7 +31,9 @@ export const KEYS_VOLUME = 'fence-client-keys'
 export const SOCKET_VOLUME = 'fence-socket'
 
 export const DATA = INSTALLED_DATA
-/** The mount path of the whole store volume. An earlier sidecar may have left its store in the root. */
+/**
+ * The mount path of the whole store volume. An earlier sidecar may have left its store in the root.
+ */
 export const VOLUME_ROOT = '/mnt/fence-volume'
 const CONFIG = '/etc/fencing-proxy'
 /** The mount path of the folder with the app's socket. */
@@ -51,12 +56,14 @@ export interface SidecarPlan {
   readonly upstream: string
   /** The folder of the app's socket, if it listens on one. */
   readonly socketMount: Mount | undefined
-  /** The data folder, and the root of its volume or the Secret of a shared store. */
+  /**
+   * The mounts of the data directory, and of either its volume's root or the shared store's Secret.
+   */
   readonly storeMounts: readonly Mount[]
   readonly shutdownSeconds: number
   /** The Pod's terminationGracePeriodSeconds. */
   readonly graceSeconds: number
-  /** Whether the cluster gives the container its user. */
+  /** Whether the cluster assigns the container's user ID. */
   readonly assignsUsers: boolean
 }
 
@@ -122,7 +129,10 @@ export function sidecar(plan: SidecarPlan): Container {
   }
 }
 
-/** An image that lacks one of these flags refuses to start, so only a Pod that asks for it gets it. */
+/**
+ * The flags for the routes. Each is passed only if the Pod asks for it, because an image that does
+ * not know a flag refuses to start.
+ */
 function routeFlags({ scope = [], declare = [], config, observe }: PodSettings): string[] {
   return [
     ...scope.flatMap((pattern) => ['--scope', escapeArgument(pattern)]),
@@ -132,7 +142,9 @@ function routeFlags({ scope = [], declare = [], config, observe }: PodSettings):
   ]
 }
 
-/** Translates annotations into environment variables, which override the settings of a ConfigMap. */
+/**
+ * Translates annotations into environment variables, which override the settings of a ConfigMap.
+ */
 function settingsOf(wanted: PodSettings) {
   const { store, 'store-name': name = '', settle, leases, 'log-level': level } = wanted
   const variables = {
@@ -141,9 +153,10 @@ function settingsOf(wanted: PodSettings) {
     FENCING_PROXY_STORE_PREFIX: store === 'etcd' ? `/fencing/${name}/` : undefined,
     FENCING_PROXY_STORE_SECRET: store === 'sqlite' ? undefined : SECRET_FOLDER,
     [VOLUME_ROOT_VARIABLE]: store === 'sqlite' ? VOLUME_ROOT : undefined,
-    // Only a ConfigMap can set shutdownDelay, and the webhook does not see it. So the proxy has to warn.
+    // Lets the proxy warn about shutdownDelay itself. Only a ConfigMap can set that, and the
+    // webhook cannot see the ConfigMap.
     [SIDECAR_VARIABLE]: wanted.config === undefined ? undefined : 'true',
-    // The data folder has a limit then, and the history has to fit.
+    // With a shared store, the data directory has a size limit, which the history must fit.
     FENCING_PROXY_HISTORY_MAX_SIZE: store === 'sqlite' ? undefined : '64MB',
     FENCING_PROXY_FENCE_SETTLE: settle,
     FENCING_PROXY_FENCE_BUFFER: wanted.buffer,
@@ -168,7 +181,10 @@ function escapeArgument(argument: string): string {
   return argument.replaceAll('$', () => '$$')
 }
 
-/** Also sets the fields that have defaults, so that the API server returns the probe as it was written. */
+/**
+ * Builds an HTTP probe. It also sets the fields that have defaults, so that the API server returns
+ * the probe unchanged.
+ */
 function probe(path: string, port: number, periodSeconds: number, failureThreshold: number) {
   return {
     httpGet: { path, port, scheme: 'HTTP' },
@@ -202,7 +218,7 @@ export function redirectContainer(
       allowPrivilegeEscalation: false,
       readOnlyRootFilesystem: true,
       runAsNonRoot: false,
-      // Only a process of root gets the added capability.
+      // Only a process that runs as root gets the added capabilities.
       runAsUser: 0,
       runAsGroup: 0,
       capabilities: {
@@ -214,7 +230,10 @@ export function redirectContainer(
   }
 }
 
-/** The sidecar that the first build of 0.1.0 injected, under another name. Its manifests may be injected again. */
+/**
+ * Finds the sidecar that the first build of 0.1.0 injected under another name. Manifests from that
+ * build may be injected again.
+ */
 export function findLegacySidecar(pod: Pod): Placed | undefined {
   const placed = findContainer(pod, 'fence-proxy')
   const isOurs = placed?.container.ports?.some(({ name }) => name === ADMIN_PORT_NAME) === true
@@ -237,7 +256,8 @@ const NOT_OURS = [
 /**
  * Returns `ours` with the additions to `present` that others may make: fields that the API server
  * sets, mounts elsewhere (such as a service account's), and variables that the proxy does not read.
- * Any other addition is dropped, since a `command` or a privilege would change what the container is.
+ * Any other addition is dropped, since a `command` or a privilege would change what the container
+ * is.
  */
 export function rewrite(present: Container, ours: Container): Container {
   const kept = Object.entries(present).filter(([key]) => NOT_OURS.includes(key))
@@ -257,7 +277,7 @@ export function rewrite(present: Container, ours: Container): Container {
   if (env.length > 0) whole.env = [...(ours.env ?? []), ...env]
   if (mounts.length > 0) whole.volumeMounts = [...(ours.volumeMounts ?? []), ...mounts]
   whole.resources = keepSpelling(present.resources, ours.resources) as Container['resources']
-  // Where the cluster assigns users, it has done so before it calls the injector again.
+  // A cluster that assigns user IDs has set one before it calls the injector again. Keep that ID.
   const runAsUser = ours.securityContext?.runAsUser ?? present.securityContext?.runAsUser
   if (runAsUser !== undefined) whole.securityContext = { ...ours.securityContext, runAsUser }
   return whole
@@ -267,7 +287,10 @@ function named(entries: Container['env'], name: string): boolean {
   return entries?.some((entry) => entry.name === name) ?? false
 }
 
-/** Keeps the API server's spelling of equal quantities, such as 500m for 0.5, so that nothing changes. */
+/**
+ * Keeps the API server's spelling of equal quantities, such as 500m for 0.5, so that a repeated
+ * injection changes nothing.
+ */
 function keepSpelling(present: unknown, ours: unknown): unknown {
   if (typeof ours === 'object' && ours !== null) {
     const there = typeof present === 'object' && present !== null ? present : {}

@@ -14,7 +14,7 @@ export function listSteerings(
   prefix: string,
 ): string | undefined {
   const ports = findSidecar(pod)?.container.ports ?? []
-  // `inject -f` has made this Pod, and what routes to it.
+  // `inject -f` has already injected this Pod, and adapted the objects that route to it.
   const isInjected = ports.some(
     ({ name }) => name && ![ADMIN_PORT_NAME, OWN_PORT_NAME].includes(name),
   )
@@ -24,7 +24,10 @@ export function listSteerings(
   return `add ${prefix}/port-variable: "${variable}" if this variable tells the app its port; or app-moved-to or app-socket, if you let the app listen elsewhere yourself; or steering: "redirect", if Pods may have NET_ADMIN here; or steering: "named-port", and correct what this then finds: ${CHECK_COMMAND}`
 }
 
-/** A redirected TCP probe finds the sidecar, which accepts connections whatever the app does. */
+/**
+ * Warns about TCP probes of the redirected port. They reach the sidecar, which accepts connections
+ * even if the app is down.
+ */
 function probeWarning({ container, port, originalName }: AppPort): string {
   const probes = ['startupProbe', 'readinessProbe', 'livenessProbe'] as const
   const blind = probes.filter((probe) => {
@@ -45,9 +48,10 @@ export function steeringWarning(
 ): string[] {
   const { port, originalName, container } = app
   const number = port.containerPort
-  // The kubelet gives the folder to the fsGroup, and so every socket in it.
+  // With an fsGroup, the kubelet assigns the folder to that group, and sockets in it inherit the
+  // group.
   const mode = typeof pod.spec.securityContext?.fsGroup === 'number' ? '0660' : '0666'
-  // A NetworkPolicy closes every port that it does not list.
+  // The advice lists the ports to keep open, because a NetworkPolicy closes every unlisted port.
   const proxyPort = wanted.steering === 'same-port' ? number : wanted['proxy-port']
   const keep = `keep open ${proxyPort}, ${wanted['admin-port']} and any other port that does not lead to the API`
   const remaining = {

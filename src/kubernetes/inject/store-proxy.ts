@@ -1,8 +1,9 @@
 /**
- * Containers through which the sidecar reaches its shared store, such as Cloud SQL's proxy or PgBouncer. Pure.
+ * Containers through which the sidecar reaches its shared store, such as Cloud SQL's proxy or
+ * PgBouncer. Pure.
  *
- * A sidecar that stops without its store cannot end its session, so the next owner waits as after a crash. Native
- * sidecars stop in the reverse order of their start, and after all other containers.
+ * A sidecar that stops without its store cannot end its session, so the next owner waits as after a
+ * crash. Native sidecars stop in the reverse order of their start, and after all other containers.
  */
 import { containersOf, isNative, programOf, type Container, type Pod } from '../model/pod.ts'
 import { isOtherSidecar } from './mesh.ts'
@@ -10,7 +11,10 @@ import { isMonitor } from './protocol.ts'
 import type { SidecarSettings } from './sidecar-settings.ts'
 import { REDIRECT, SIDECAR } from './sidecar.ts'
 
-/** The store's address is in a Secret, so only a container's name, image and ports can be judged. */
+/**
+ * How to recognise each store's proxies. The store's address is in a Secret, so only a container's
+ * name, image and ports can be used.
+ */
 const SIGNS = new Map([
   [
     'postgres',
@@ -32,8 +36,9 @@ function servesStore(container: Container, store: string): boolean {
 }
 
 /**
- * The index after the native sidecars that serve the store, and lead the init containers from `start` on. Ours passes
- * no other, because an init container before it is not fenced.
+ * Skips the consecutive native sidecars from `start` on that serve the store, and returns the next
+ * index. Our sidecar goes behind no other init container, because one that starts before it is not
+ * fenced.
  */
 export function skipStoreProxies({ spec }: Pod, start: number, store: string): number {
   let end = start
@@ -45,7 +50,7 @@ export function skipStoreProxies({ spec }: Pod, start: number, store: string): n
   return end
 }
 
-/** Names the containers that may serve the store, and do not outlast the sidecar. */
+/** Warns about containers that may serve the store, and may stop before the sidecar. */
 export function storeProxyDoubts(pod: Pod, sidecar: SidecarSettings | undefined): string[] {
   const store = sidecar?.text('store.type') ?? ''
   const [port] = SIGNS.get(store)?.ports ?? []

@@ -1,4 +1,7 @@
-/** Chooses how the sidecar reaches the app: over TCP, or over a Unix socket in a shared folder. Pure. */
+/**
+ * Chooses how the sidecar reaches the app: over TCP, or over a Unix socket in a shared folder.
+ * Pure.
+ */
 import { dirname } from 'node:path/posix'
 import { appUrl } from './app-address.ts'
 import type { AppPort } from './app-port.ts'
@@ -15,7 +18,7 @@ export interface Upstream {
   readonly sidecarMount: Mount | undefined
   /** The app's mount of that folder, if it does not have one yet. */
   readonly appMount: Mount | undefined
-  /** The volume itself, if the Pod does not have it yet. */
+  /** The socket's volume, if the Pod does not have it yet. */
   readonly added: readonly Volume[]
 }
 
@@ -48,7 +51,10 @@ function findMount({ volumeMounts }: Container, folder: string): Mount | undefin
     .sort((a, b) => b.mountPath.length - a.mountPath.length)[0]
 }
 
-/** No other Pod may reach the socket's folder, and the app has to write to it. */
+/**
+ * Refuses a mount that cannot hold the socket. The app must be able to write to it, the sidecar
+ * must be able to mount it, and no other Pod may reach it.
+ */
 function checkMount(pod: Pod, { name }: Container, mount: Mount): Denied | undefined {
   const { mountPath } = mount
   if (mount.readOnly === true) {
@@ -71,7 +77,10 @@ function checkMount(pod: Pod, { name }: Container, mount: Mount): Denied | undef
   )
 }
 
-/** The sidecar mounts the app's volume at a separate path, so that it hides none of the proxy's files. */
+/**
+ * Returns the upstream for a socket in `mount`. The sidecar mounts the app's volume at a separate
+ * path, so that it hides none of the proxy's files.
+ */
 function reach(socket: string, mount: Mount): Upstream {
   const within = socket.slice(mount.mountPath.replace(/\/+$/, '').length)
   return {

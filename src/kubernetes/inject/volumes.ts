@@ -23,7 +23,7 @@ export interface ChosenVolume {
   readonly name: string
   /** The volume itself, if the Pod does not have it yet. */
   readonly added: readonly Volume[]
-  /** For the owner of the Pod; empty if there is nothing to say. */
+  /** A warning for the Pod's owner, or ''. */
   readonly warning: string
 }
 
@@ -41,13 +41,12 @@ const RIGHTS =
   'the Pod has no securityContext.fsGroup: make sure that user 65532 may write to the store volume'
 
 export interface Storage {
-  /** The sidecar's mounts. */
   readonly mounts: readonly Mount[]
   /** Set if another container can read the store. */
   readonly risk?: Denied | undefined
-  /** The volumes that the Pod does not have yet. Each replaces one of its name. */
+  /** The volumes to add. Each replaces an existing volume of the same name. */
   readonly added: readonly Volume[]
-  /** For the owner of the Pod; empty if there is nothing to say. */
+  /** A warning for the Pod's owner, or ''. */
   readonly warning: string
 }
 
@@ -81,7 +80,7 @@ export function chooseStore(
   return { mounts, added, warning, risk }
 }
 
-/** The volume itself, and others of the Pod that are the same claim. */
+/** The names of this volume and of the Pod's other volumes that refer to the same claim. */
 function sameClaim({ spec }: Pod, name: string): string[] {
   const claimOf = (volume: Volume | undefined) => volume?.persistentVolumeClaim?.claimName
   const volumes = spec.volumes ?? []
@@ -95,7 +94,10 @@ function seesMarks({ subPath, subPathExpr }: Mount): boolean {
   return ['.', './'].includes(folder) || isWithin(folder, SUB_PATH)
 }
 
-/** Replicas keep their marks elsewhere. The data folder holds the history, buffers, and the socket for commands. */
+/**
+ * The volumes for a shared store. The marks are in that store, so the data directory holds only the
+ * history, buffers and the admin socket.
+ */
 function chooseShared(pod: Pod, wanted: PodSettings): Storage | Denied {
   const { 'store-secret': name, 'store-ca': authority } = wanted
   const sources: Record<string, unknown>[] = [{ secret: { name } }]
@@ -121,13 +123,16 @@ function chooseShared(pod: Pod, wanted: PodSettings): Storage | Denied {
   return { mounts, added, warning: '' }
 }
 
-/** Past this limit, the kubelet may evict the Pod. */
+/** The size limit of the data directory's emptyDir. Above it, the kubelet may evict the Pod. */
 function dataLimitOf({ buffer = '0' }: PodSettings): string {
   const bytes = parseSize(buffer) ?? 0
   return bytes === 0 ? '256Mi' : `${Math.ceil(totalFileBytes(bytes) / 1024 ** 3) + 1}Gi`
 }
 
-/** Whether it is the data folder of an earlier injection, whose `buffer` may have been different. */
+/**
+ * Whether an earlier injection added this data volume. Its size limit may differ, because it
+ * depends on `buffer`.
+ */
 function isEarlierData({ name, emptyDir }: Volume): boolean {
   return name === DATA_VOLUME && /^\{"sizeLimit":"(256Mi|\d+Gi)"\}$/.test(JSON.stringify(emptyDir))
 }
@@ -141,8 +146,8 @@ function chooseVolume(
   const volumes = pod.spec.volumes ?? []
   const { 'store-volume': name, 'store-claim': claimName } = wanted
   const allowsEphemeral = wanted['allow-ephemeral-store'] === 'true'
-  // The root folder of a new claim belongs to root, and fsGroup changes that. A cluster that assigns
-  // users sets it, too, and refuses any other.
+  // The root folder of a new claim belongs to root, so the sidecar needs an fsGroup to write there.
+  // A cluster that assigns user IDs also sets the fsGroup, and refuses any other.
   const hasGroup = assignsUsers || typeof pod.spec.securityContext?.fsGroup === 'number'
   const lasting = hasGroup ? '' : RIGHTS
 
@@ -166,7 +171,7 @@ function chooseVolume(
   return isDenied(volume) ? volume : { ...volume, warning: LOST }
 }
 
-/** An emptyDir of our own, which the Pod may have from an earlier injection. */
+/** Adds an emptyDir of our own, unless the Pod already has it from an earlier injection. */
 export function addEmptyDir(volumes: readonly Volume[], name: string): ChosenVolume | Denied {
   const isThere = volumes.some((one) => one.name === name && hasKind(one, 'emptyDir'))
   if (isThere) return { name, added: [], warning: '' }
@@ -184,7 +189,10 @@ export function chooseConfig(pod: Pod, wanted: PodSettings): { added: readonly V
   return addVolume(volumes, { name: CONFIG_VOLUME, configMap: { name: wanted.config } }, '')
 }
 
-/** The volume with the clients' keys, if the Pod does not have it yet. The kubelet keeps it up to date. */
+/**
+ * The volume with the clients' keys, if the Pod does not have it yet. The kubelet keeps it up to
+ * date.
+ */
 export function chooseKeys(pod: Pod, wanted: PodSettings): { added: readonly Volume[] } | Denied {
   if (wanted['client-keys'] === undefined) return { added: [] }
   const volumes = pod.spec.volumes ?? []

@@ -52,7 +52,7 @@ const TEMPLATE_PATHS: ReadonlyMap<string, readonly string[]> = new Map([
 /** The template path of other kinds, such as Argo's Rollout and OpenShift's DeploymentConfig. */
 const USUAL_PATH = ['spec', 'template']
 
-/** `Deployment orders/web`. */
+/** The object's kind and name for messages, such as `Deployment orders/web`. */
 export function nameOf({ kind, metadata }: Manifest): string {
   const name = metadata?.name ?? metadata?.generateName ?? '(no name)'
   const namespace = metadata?.namespace
@@ -71,7 +71,10 @@ export type Template =
   | { readonly kind: 'none' }
   | { readonly kind: 'invalid'; readonly error: string }
 
-/** Knative sets `PORT` itself, and allows one port in a template. So it would refuse every sidecar that is written there. */
+/**
+ * Whether the object belongs to Knative. Knative sets `PORT` itself and allows only one port in a
+ * template, so it would refuse a template with our sidecar.
+ */
 export function isKnative({ apiVersion }: Manifest): boolean {
   return typeof apiVersion === 'string' && apiVersion.startsWith('serving.knative.dev/')
 }
@@ -82,7 +85,7 @@ export function readTemplate(object: Manifest): Template {
   const path = known ?? USUAL_PATH
   const value = path.reduce<unknown>(member, object)
   if (value === undefined || value === null) return { kind: 'none' }
-  // Other kinds have templates of other things, too.
+  // In an unknown kind, the template may describe something other than a Pod.
   const hasContainers = Array.isArray(member(member(value, 'spec'), 'containers'))
   if (known === undefined && !hasContainers) return { kind: 'none' }
   const read = readPod(value)
@@ -94,12 +97,15 @@ export function readTemplate(object: Manifest): Template {
   return { kind: 'template', path, pod: read.pod, claimTemplates }
 }
 
-/** Whether an object of an unknown kind asks for a fence, as an operator's resource or an OpenShift Template may. */
+/**
+ * Whether an object of an unknown kind asks for a fence, as an operator's resource or an OpenShift
+ * Template may.
+ */
 export function hasNestedRequest(object: Manifest, { prefix }: Injector): boolean {
   return hasNested(object, (value) => parseBoolean(String(value[`${prefix}/inject`])) === true)
 }
 
-/** Whether such an object has a sidecar that was written manually. */
+/** Whether an object of an unknown kind contains a manually written sidecar. */
 export function hasNestedSidecar(object: Manifest): boolean {
   return hasNested(
     object,
@@ -140,7 +146,9 @@ export interface Warning {
   readonly message: string
 }
 
-/** The webhook's warnings for a workload. The webhook cannot see its Services and NetworkPolicies. */
+/**
+ * The webhook's warnings for a workload. The webhook cannot see its Services and NetworkPolicies.
+ */
 export function findWarnings(object: Manifest, injector: Injector): string[] {
   const template = readTemplate(object)
   if (template.kind !== 'template' || object.kind === 'Pod') return []
@@ -156,7 +164,7 @@ export function findWarnings(object: Manifest, injector: Injector): string[] {
     ...storeProxyDoubts(pod, settings),
   ]
   if (decision.kind !== 'injected' || refusalOf(decision, injector) !== undefined) return messages
-  // The warnings for a Pod reach only its controller.
+  // Warn here too, because the webhook's warnings for a Pod reach only its controller.
   const sidecar = findSidecar(decision.pod)?.container
   const lostClass = sidecar === undefined ? '' : warnOfClass(decision.pod, sidecar)
   if (lostClass !== '') messages.push(lostClass)

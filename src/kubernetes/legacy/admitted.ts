@@ -1,4 +1,7 @@
-/** Recognises the Pods that the first build of 0.1.0 admitted. Only these may have a risk without being refused. Pure. */
+/**
+ * Recognises the Pods that the first build of 0.1.0 admitted. For these, an injector that is not
+ * strict warns of a risk instead of refusing the Pod. Pure.
+ */
 import { isTcp, type Pod } from '../model/pod.ts'
 import { WRITTEN, type PodSettings } from '../inject/settings.ts'
 import { findSidecar } from '../inject/sidecar.ts'
@@ -35,7 +38,7 @@ export function suitsFirstBuild(pod: Pod, wanted: PodSettings, prefix: string): 
     (key) => key.startsWith(`${prefix}/`) && !KEYS.has(key.slice(prefix.length + 1)),
   )
   if (hasLaterKey) return false
-  // Other webhooks may add ports after the injection.
+  // Do not count the ports of an injected Pod, because other webhooks may have added some since.
   if (wanted['app-port'] !== undefined || findSidecar(pod) !== undefined) return true
   const namedPorts = pod.spec.containers
     .filter(({ name }) => name === (wanted.container ?? name))

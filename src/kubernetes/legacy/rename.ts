@@ -5,8 +5,8 @@ import type { Draft } from '../model/jsonpatch.ts'
 import type { Pod } from '../model/pod.ts'
 
 /**
- * Gives that build's sidecar the current name in `draft`, which is a new draft of `pod`. Returns the Pod and the
- * injector to plan with. For a Pod without such a sidecar, they are the given ones.
+ * Renames that build's sidecar in `draft`, which must be a new draft of `pod`. Returns the Pod and
+ * the injector to plan with. Both are returned unchanged if the Pod has no such sidecar.
  */
 export function renameLegacySidecar(
   draft: Draft,
@@ -17,9 +17,10 @@ export function renameLegacySidecar(
   if (legacy === undefined) return { pod, injector }
   draft.swap(['spec', legacy.list, legacy.index, 'name'], legacy.container.name, SIDECAR)
   return {
-    // The plan refers to its Pod, which must not change with the draft.
+    // A copy, because the plan refers to this Pod, and the draft keeps changing.
     pod: structuredClone(draft.pod),
-    // That build's image has the same tag as the other builds of 0.1.0, but would not find its store.
+    // Replace that build's image. It has the same tag as the other builds of 0.1.0, but would not
+    // find its store.
     injector: { ...injector, replacesMirrors: true },
   }
 }

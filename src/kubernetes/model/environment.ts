@@ -1,4 +1,7 @@
-/** What the kubelet gives a container: its command line, its variables and the files of ConfigMaps. Pure. */
+/**
+ * What the kubelet gives a container: its command line, its variables and the files of ConfigMaps.
+ * Pure.
+ */
 import { posix } from 'node:path'
 import { valueAt } from '../../config/explain.ts'
 import { isWithin, type Container, type Pod, type Variable, type Volume } from './pod.ts'
@@ -23,7 +26,10 @@ export function hasPlaceholder(text: string): boolean {
   return text.includes('$(')
 }
 
-/** Variables that refer to each other can grow exponentially. Past this many characters, references stay placeholders. */
+/**
+ * Variables that refer to each other can grow exponentially. Past this many characters, references
+ * stay placeholders.
+ */
 const MAX_EXPANSION = 1_000_000
 
 export function environmentOf(container: Container, configMaps: ConfigMaps): Environment {
@@ -61,7 +67,7 @@ export function environmentOf(container: Container, configMaps: ConfigMaps): Env
 
 function referredValue({ name, valueFrom }: Variable, configMaps: ConfigMaps): string {
   if (!valueFrom) return ''
-  // Like the Pod's own address, this one leads to the Pod's containers.
+  // Loopback stands in for the Pod's address, because both lead to the Pod's containers.
   if (valueAt(valueFrom, ['fieldRef', 'fieldPath']) === 'status.podIP') return '127.0.0.1'
   const reference = valueAt(valueFrom, ['configMapKeyRef'])
   const source = sourceOf(reference, valueAt(valueFrom, ['secretKeyRef']))
@@ -92,7 +98,7 @@ export function filesOf(pod: Pod, container: Container, configMaps: ConfigMaps):
   })
 }
 
-/** Their paths begin at the root of the volume. */
+/** The files of known ConfigMaps in a volume. Their paths begin at the volume's root. */
 function filesIn(volume: Volume | undefined, configMaps: ConfigMaps): MountedFile[] {
   const sources = [volume, ...(volume?.projected?.sources ?? [])]
   return sources.flatMap((source) => {

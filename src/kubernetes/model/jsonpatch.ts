@@ -1,7 +1,7 @@
 /**
- * The part of JSON Patch (RFC 6902) that injection uses, and a draft that records it. Each change
- * is made to the draft's Pod and recorded in the same step, so that an operation's path is right
- * for the Pod as the operations before it left it.
+ * The part of JSON Patch (RFC 6902) that injection uses, and a draft that records a patch. Each
+ * change is applied to the draft's Pod as it is recorded, so the path of each operation takes the
+ * earlier operations into account.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Pod } from './pod.ts'
@@ -10,7 +10,7 @@ export type Operation =
   | { readonly op: 'add' | 'replace' | 'test'; readonly path: string; readonly value: unknown }
   | { readonly op: 'remove'; readonly path: string }
 
-/** Keys and indices, from an object down. */
+/** The keys and indices that lead from an object to a nested value. */
 export type Path = readonly (string | number)[]
 
 export class Draft {
@@ -30,7 +30,9 @@ export class Draft {
     parent[key] = structuredClone(value)
   }
 
-  /** Replaces a member. The patch fails if somebody has changed the member since we read the Pod. */
+  /**
+   * Replaces a member. The patch fails if somebody has changed the member since we read the Pod.
+   */
   swap(path: Path, from: unknown, to: unknown): void {
     this.test(path, from)
     this.set(path, to)
@@ -40,7 +42,10 @@ export class Draft {
     this.#record('test', path, value)
   }
 
-  /** Creates a missing member as an empty mapping or list, since a patch cannot add to a missing parent. */
+  /**
+   * Creates a missing member as an empty mapping or list, since a patch cannot add to a missing
+   * parent.
+   */
   ensure(path: Path, empty: Record<string, never> | readonly never[]): void {
     const { parent, key } = this.#find(path)
     if (parent[key] === undefined || parent[key] === null) this.set(path, empty)

@@ -69,7 +69,10 @@ const Volume = z.looseObject({
     .nullish(),
 })
 
-/** Some charts write annotations and labels without a value, which Kubernetes takes for an empty one. */
+/**
+ * Annotations or labels. A value may be null: some charts omit it, which Kubernetes treats as an
+ * empty string.
+ */
 export const Texts = z.record(z.string(), text.nullable())
 export type Texts = Readonly<z.output<typeof Texts>>
 
@@ -112,7 +115,6 @@ export type Variable = NonNullable<Container['env']>[number]
 export type Mount = z.output<typeof Mount>
 export type Volume = z.output<typeof Volume>
 
-/** The lists of a Pod that hold containers. */
 export type ContainerList = 'containers' | 'initContainers'
 
 /** Every container of a Pod, with its position. */
@@ -127,7 +129,7 @@ export function isNative({ restartPolicy }: Container): boolean {
   return restartPolicy === 'Always'
 }
 
-/** The containers that run beside each other. */
+/** The containers that run at the same time: the ordinary ones and the native sidecars. */
 export function runningContainers({ spec }: Pod): Container[] {
   return [...spec.containers, ...(spec.initContainers ?? []).filter(isNative)]
 }
@@ -151,7 +153,7 @@ export function isTcp(port: Pick<Port, 'protocol'>): boolean {
   return !port.protocol || port.protocol === 'TCP'
 }
 
-/** Whether an absolute path is `folder`, or lies in it. */
+/** Whether `path` is `folder`, or lies in it. */
 export function isWithin(path: string, folder: string): boolean {
   return `${path}/`.startsWith(`${folder.replace(/\/+$/, '')}/`)
 }

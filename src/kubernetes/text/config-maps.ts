@@ -1,8 +1,8 @@
 /**
  * Finds the ConfigMaps of the input, which may come before or after their Pods. Pure.
  *
- * Most belong to other programs, and together they may not fit into memory. So the input is indexed at the first
- * question, and only the ConfigMaps that were asked for are kept.
+ * Most belong to other programs, and together they may not fit into memory. So the input is indexed
+ * at the first lookup, and only the data of requested ConfigMaps is kept.
  */
 import { readManifest, type Manifest } from '../inject/workload.ts'
 import type { ConfigMaps } from '../model/environment.ts'
@@ -17,7 +17,10 @@ interface Entry {
   readonly read: () => ReturnType<ConfigMaps>
 }
 
-/** An object without a namespace may be applied to any, so it matches if no other does. */
+/**
+ * Returns a lookup of ConfigMaps by namespace and name. An object without a namespace may be
+ * applied to any, so it matches if there is no exact match.
+ */
 export function configMapsIn(inputs: readonly Input[]): (namespace?: string) => ConfigMaps {
   let index: Map<string, Entry[]> | undefined
   return (namespace) => (name) => {
@@ -64,7 +67,7 @@ function readConfigMaps(part: Buffer, list: LargeList | undefined): Manifest[] {
       return value
     })
   } catch (error) {
-    // `readObjects` reports it.
+    // `readObjects` reports unreadable input.
     if (!(error instanceof UnreadableError)) throw error
   }
   return found

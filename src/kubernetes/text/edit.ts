@@ -14,11 +14,11 @@ import { keyOf, parseYaml, valueOf, type Syntax } from './yaml.ts'
 const ROUNDS = 4
 
 /**
- * Returns a text whose value is `value`.
+ * Edits the document's text so that it parses to `value`.
  *
- * Each result is parsed again. A change below an anchor also changes its aliases, and the next round
- * replaces those with their former values. If that fails, as when a removed container had an anchor,
- * the document is printed anew.
+ * Each result is parsed again to check it. A change below an anchor also changes its aliases, so
+ * the next round replaces those with their former values. If that fails, as when a removed
+ * container had an anchor, the document is printed from scratch.
  */
 export function editYaml(original: Syntax, value: unknown): string {
   let syntax = original
@@ -39,7 +39,10 @@ export function editYaml(original: Syntax, value: unknown): string {
   return blockAt(wanted, columnOf(original.text, original.root?.range[0] ?? 0))
 }
 
-/** A quick check for the usual case. It fails where js-yaml and kubectl differ, as with `yes` or merge keys. */
+/**
+ * Whether js-yaml parses the text to `value`. This quick check covers the usual case. It fails
+ * where js-yaml and kubectl differ, as with `yes` or merge keys.
+ */
 function plainlyMeans(text: string, value: unknown): boolean {
   try {
     return isDeepStrictEqual(load(text), value)
@@ -48,7 +51,7 @@ function plainlyMeans(text: string, value: unknown): boolean {
   }
 }
 
-/** Returns `value`, with each number as it is in `typed`, unless it has changed. */
+/** Returns `value`, in which each unchanged number keeps its spelling from `typed`. */
 export function keepNumbers(value: unknown, typed: unknown): unknown {
   if (typed instanceof TypedNumber) {
     return value === resolvePlain(typed.text) || value === Number(typed.text) ? typed : value
@@ -62,7 +65,10 @@ export function keepNumbers(value: unknown, typed: unknown): unknown {
   )
 }
 
-/** For each item of `after`, the index of the item in `before` that it stems from, or -1. They ascend. */
+/**
+ * For each item of `after`, the index of the matching item in `before`, or -1. The matches are in
+ * ascending order.
+ */
 function align(before: readonly unknown[], after: readonly unknown[]): number[] {
   if (before.length === after.length) return after.map((_, i) => i)
   const identity = (item: unknown) => (isMapping(item) ? (item.name ?? item) : item)
@@ -104,11 +110,11 @@ function change(text: string, node: ParsedNode, before: unknown, after: unknown)
 function replace(text: string, node: ParsedNode, value: unknown): Splice {
   const [from, to] = [node.range[0], endOf(text, node)]
   if (isBlock(node)) {
-    // Only a list in block style may be at the indentation of its key.
+    // A block list may have the same indentation as its key. Any other value needs more.
     const extra = isSeq(node) && !(isList(value) && value.length > 0) ? 2 : 0
     return [from, to, ' '.repeat(extra) + blockAt(value, columnOf(text, from) + extra).trim()]
   }
-  // An empty value may touch its colon, or a comment.
+  // An empty value may directly follow its colon or precede a comment, so add the missing spaces.
   const before = text[from - 1] === ':' ? ' ' : ''
   return [from, to, before + printFlow(value) + (text[to] === '#' ? ' ' : '')]
 }
@@ -126,7 +132,7 @@ function changeMapping(
   for (const [name, value] of Object.entries(after)) {
     if (isDeepStrictEqual(before[name], value)) continue
     const pair = node.items.findLast(({ key }) => isScalar(key) && keyOf(key) === name)
-    // A key at the end also overrides one from a merge.
+    // Append a key that is not written here. At the end, it also overrides a merged one.
     if (pair === undefined) added[name] = value
     else if (pair.value === null) return undefined
     else splices.push(...change(text, pair.value, before[name], value))

@@ -4,7 +4,10 @@ import { MAX_DEPTH, TOO_DEEP, UnreadableError } from './limits.ts'
 import { TypedNumber, type Numbers } from './scalars.ts'
 
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[-+.\deE]*/g
-/** The key of a mapping that stands for a number. Node 20 does not show a reviver the source text. */
+/**
+ * The key of a temporary mapping that wraps a number's source text. Node 20 does not pass that text
+ * to a reviver.
+ */
 const NUMBER = '\0number'
 
 /** Undefined if `text` is not a JSON object. It may still be YAML in flow style. */

@@ -1,14 +1,19 @@
 /** The limits of manifests. They bound memory, and are above what an API server stores. */
 
-/** All input of one command. */
+/** The limit for all input of one command. */
 export const MAX_INPUT_BYTES = 300_000_000
-/** One document, or one item of a List. An API server accepts 3 MB without indentation. */
+/**
+ * The limit for one document, or one item of a List. An API server accepts 3 MB without
+ * indentation.
+ */
 export const MAX_OBJECT_BYTES = 8_000_000
-/** The same in YAML, whose parser needs more memory. */
+/** The limit for one document or item in YAML, whose parser needs more memory. */
 export const MAX_YAML_BYTES = 4_000_000
-/** A List with aliases is parsed whole up to this size, since they may refer to other items. */
+/**
+ * A List with aliases is parsed whole up to this size, because an alias may refer to another item.
+ */
 export const MAX_ALIASED_LIST_BYTES = 1_000_000
-/** The YAML tokens of one object, and its values after aliases are expanded. */
+/** The limit for the YAML tokens of one object, and for its values after aliases are expanded. */
 export const MAX_TOKENS = 750_000
 export const MAX_DEPTH = 200
 

@@ -5,25 +5,26 @@ import { mapObjects, parse, splitLargeList, type LargeList } from './parts.ts'
 import { isEmpty, lineOf, splitDocuments } from './split.ts'
 
 export interface Input {
-  /** For messages. */
+  /** The input's name in messages. */
   readonly name: string
   /** UTF-8. */
   readonly bytes: Buffer
-  /** Whether it may be without a document, as one file of a directory may. */
+  /** Whether the input may contain no document, as one file of a directory may. */
   readonly mayBeEmpty?: boolean
 }
 
 /**
- * Where an object is: its document in the whole input, its part of the document, and its position in
- * that part. A part is parsed at once. It is the document, or one item of a large List.
+ * An object's location: the index of its document in the whole input, of its part in the document,
+ * and of the object in that part. A part is the unit of parsing: a whole document, or one item of a
+ * large List.
  */
 export type Place = `${number}/${number}/${number}`
 
 const MAX_ERRORS = 20
 
 /**
- * Calls `visit` for each object, also within Lists. Returns the errors, including those that it returns. An empty
- * input is an error, unless the caller takes `warnings`.
+ * Calls `visit` for each object, including those in Lists. Returns the errors, including those that
+ * `visit` returns. An empty input is an error, or a warning if the caller passes `warnings`.
  */
 export function readObjects(
   inputs: readonly Input[],

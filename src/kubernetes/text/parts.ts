@@ -24,7 +24,7 @@ export function parse(bytes: Buffer, numbers: Numbers): unknown {
 }
 
 export interface LargeList extends Items {
-  /** All but `items`. */
+  /** The List's fields other than `items`. */
   readonly fields: Mapping
 }
 
@@ -51,7 +51,10 @@ function isListObject(value: unknown): value is Mapping {
   return isMapping(value) && typeof value.kind === 'string' && value.kind.endsWith('List')
 }
 
-/** Replaces each object in the value of a part. `list` is the List of which the part is an item. */
+/**
+ * Replaces each object in a parsed part with the result of `map`. If the part is an item of a large
+ * List, `list` is that List.
+ */
 export function mapObjects(part: unknown, list: LargeList | undefined, map: Mapper): unknown {
   let position = 0
   const visit = (value: unknown, parent: Mapping | undefined): unknown => {
@@ -66,6 +69,6 @@ export function mapObjects(part: unknown, list: LargeList | undefined, map: Mapp
     return mapped === object ? value : mapped
   }
   if (list === undefined) return part === null ? part : visit(part, undefined)
-  // With its dash, an item in block style is a list of one.
+  // An item in block style includes its dash, so it parses as a list with one element.
   return isList(part) ? part.map((item) => visit(item, list.fields)) : visit(part, list.fields)
 }

@@ -1,8 +1,11 @@
-/** Prints values as YAML that means the same to kubectl, and in versions 1.1 and 1.2. Pure. */
+/** Prints values as YAML that kubectl, YAML 1.1 and YAML 1.2 all read alike. Pure. */
 import { isList, isMapping } from '../model/values.ts'
 import { resolvePlain, TypedNumber } from './scalars.ts'
 
-/** Text that needs no quotes, unless it is a keyword: words, paths, flags, and amounts such as 128Mi. */
+/**
+ * Text that needs no quotes, unless it is a keyword: words, paths, flags, and amounts such as
+ * 128Mi.
+ */
 const PLAIN =
   /^(?![eE][-+]?\d+$)(?:[A-Za-z/]|--?[a-df-z])[\w./@=:-]*(?<!:)$|^\d+(?:[kmshMGT]|[KMGT][iB])$/
 

@@ -1,8 +1,8 @@
 /**
  * Reads unquoted scalars as kubectl does. Pure.
  *
- * That is neither YAML 1.1 nor 1.2: `yes` is true, and both `0644` and `0o644` are octal. But dates,
- * `12:30`, `.` and `e2` are text.
+ * That is neither YAML 1.1 nor 1.2: `yes` is true, and both `0644` and `0o644` are octal. But
+ * dates, `12:30`, `.` and `e2` are text.
  */
 
 const INTEGER = /^([-+]?)(0x[\da-f]+|0b[01]+|0o?[0-7]+)$/i
@@ -22,7 +22,9 @@ export function resolvePlain(text: string): string | number | boolean | null {
   return DECIMAL.test(digits) && Number.isFinite(Number(digits)) ? Number(digits) : text
 }
 
-/** A number that JavaScript would print differently, such as `0644`, `1.0` or one with 19 digits. */
+/**
+ * A number that JavaScript would print differently, such as `0644`, `1.0` or one with 19 digits.
+ */
 export class TypedNumber {
   readonly text: string
 
@@ -31,5 +33,8 @@ export class TypedNumber {
   }
 }
 
-/** Whether a parser returns such a number as a `number`, for reading, or as a `TypedNumber`, for writing. */
+/**
+ * How a parser returns a number with an unusual spelling: as a `number` (`values`, for reading), or
+ * as a `TypedNumber` (`as-typed`, for writing).
+ */
 export type Numbers = 'values' | 'as-typed'

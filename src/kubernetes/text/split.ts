@@ -1,8 +1,8 @@
 /**
  * Finds the documents of a file, and the items of a List, without parsing them. Pure.
  *
- * A parsed document needs about a hundred times the memory of its text. All results are views of the
- * input, which is UTF-8.
+ * A parsed document needs about a hundred times the memory of its text. All results are views of
+ * the input, which is UTF-8.
  */
 
 const byteOf = (character: string) => character.charCodeAt(0)
@@ -19,7 +19,7 @@ const OPEN_LIST = byteOf('[')
 const CLOSE_LIST = byteOf(']')
 
 export interface Document {
-  /** The line `---` before it, with its comment; empty if there is none. */
+  /** The `---` line before the document, including its comment. Empty if there is none. */
   readonly marker: string
   readonly bytes: Buffer
 }
@@ -41,7 +41,7 @@ export function* splitDocuments(file: Buffer): Generator<Document> {
   yield* splitJsonStream(marker, file.subarray(start))
 }
 
-/** kubectl and jq print several JSON objects without a separator. */
+/** Splits concatenated JSON objects, which kubectl and jq print without a separator. */
 function* splitJsonStream(marker: string, text: Buffer): Generator<Document> {
   // Files that were joined may each have a byte order mark.
   let rest = { marker, bytes: text.subarray(BOM.equals(text.subarray(0, 3)) ? 3 : 0) }
@@ -56,7 +56,7 @@ function* splitJsonStream(marker: string, text: Buffer): Generator<Document> {
   yield rest
 }
 
-/** Whether the document is JSON, or YAML in its style. */
+/** Whether the document is JSON, or YAML in flow style. */
 export function isFlow(bytes: Buffer): boolean {
   return bytes[skipSpace(bytes, 0)] === OPEN_MAP
 }
@@ -70,10 +70,13 @@ export function isEmpty(bytes: Buffer): boolean {
   return bytes.length - at < 16 && /^(null|~)?\s*$/.test(bytes.toString('latin1', at))
 }
 
-/** A document around its top-level `items`. Head and tail together are the document without any item. */
+/**
+ * A document that is split around its top-level `items`. Head and tail together are the document
+ * without any item.
+ */
 export interface Items {
   readonly head: Buffer
-  /** In block style, each includes its dash. */
+  /** In block style, each item includes its dash. */
   readonly items: Iterable<Buffer>
   readonly tail: Buffer
 }

@@ -11,7 +11,9 @@ import { parseYaml, valueOf } from './yaml.ts'
 
 export type Edit = (object: Manifest) => Manifest
 
-/** Writes inputs that `readObjects` has accepted as one YAML stream, without its empty documents. */
+/**
+ * Writes inputs that `readObjects` has accepted as one YAML stream, without its empty documents.
+ */
 export function* writeObjects(
   inputs: readonly Input[],
   edits: ReadonlyMap<Place, Edit>,
@@ -49,7 +51,10 @@ export function* writeObjects(
   }
 }
 
-/** JSON becomes YAML in block style. So does a large List in flow style. */
+/**
+ * Writes one document with its edits. JSON, and a large List in flow style, become YAML in block
+ * style.
+ */
 function* writeDocument(
   bytes: Buffer,
   editOf: (part: number) => Mapper | undefined,
@@ -74,7 +79,9 @@ function* writeDocument(
   if (list !== undefined && !converts) yield endLine(list.tail.toString())
 }
 
-/** Whether the document may be JSON with characters or escapes that kubectl's YAML parser refuses. */
+/**
+ * Whether the document may be JSON with characters or escapes that kubectl's YAML parser refuses.
+ */
 function isOnlyJson(bytes: Buffer): boolean {
   if (!isFlow(bytes)) return false
   if (['\\/', '\\ud', '\\uD'].some((escape) => bytes.includes(escape))) return true

@@ -1,4 +1,7 @@
-/** Parses one YAML document as kubectl does. Pure. Both functions throw an UnreadableError. */
+/**
+ * Parses one YAML document as kubectl does. Pure. `parseYaml` and `valueOf` throw an
+ * `UnreadableError` for invalid input.
+ */
 import {
   Composer,
   isAlias,
@@ -28,11 +31,11 @@ export interface Syntax {
   readonly root: ParsedNode | null
 }
 
-/** How many characters may be parsed again, in all, to indent continuation lines. */
+/** Limits how many characters are parsed again, in total, after `indentContinuation` repairs. */
 const REPAIR_BUDGET = 500_000
 
 export function parseYaml(typed: string, maxTokens = MAX_TOKENS): Syntax {
-  // kubectl ends the last line, which matters in a block scalar.
+  // kubectl adds a final line break, which matters in a block scalar.
   let text: string | undefined = typed.endsWith('\n') ? typed : `${typed}\n`
   let first: YAMLError | undefined
   for (let spent = 0; text !== undefined && spent < REPAIR_BUDGET + 2 * typed.length;) {
@@ -51,7 +54,9 @@ export function parseYaml(typed: string, maxTokens = MAX_TOKENS): Syntax {
   throw new UnreadableError(`not valid YAML: ${reason}`, typed, first?.pos[0])
 }
 
-/** Finds what a copy from a web page has left in `text`. The parser's messages do not name it. */
+/**
+ * Names a leftover in `text` from copying a web page. The parser's messages do not identify these.
+ */
 function pastingError(text: string): string | undefined {
   if (text.startsWith('```')) return 'a Markdown code fence'
   return text.includes('\u00a0') ? 'a no-break space (U+00A0)' : undefined
@@ -69,7 +74,10 @@ function tokenize(text: string, maxTokens: number): Generator<CST.Token> {
   })
 }
 
-/** Within quotes and brackets, kubectl accepts lines with less indentation than YAML requires. */
+/**
+ * Indents the continuation line that caused the error, or returns undefined for other errors.
+ * Within quotes and brackets, kubectl accepts less indentation than YAML requires.
+ */
 function indentContinuation(
   text: string,
   { message, pos: [offset] }: YAMLError,
@@ -83,7 +91,10 @@ function indentContinuation(
   return text.slice(0, start) + ' '.repeat(indent + 1) + text.slice(start).trimStart()
 }
 
-/** Expands aliases into copies, so that a change in one place cannot show in another. */
+/**
+ * Converts a parsed document to plain values. Aliases become copies, so that a change in one place
+ * cannot show in another.
+ */
 export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
   const anchors = new Map<string, ParsedNode>()
   const targets = new Map<ParsedNode, ParsedNode>()
@@ -98,7 +109,8 @@ export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
     if (++count > MAX_TOKENS)
       throw fail(`aliases expand to more than the limit of ${MAX_TOKENS} values`, node)
     if (isAlias(node)) {
-      // An anchor's name may be reused, so only the first visit of a node resolves or sets it.
+      // An anchor's name may be reused, so aliases are resolved, and anchors recorded, only on a
+      // node's first visit.
       const target = targets.get(node) ?? anchors.get(node.source)
       if (target === undefined) throw fail(NO_ANCHOR, node)
       targets.set(node, target)
@@ -116,7 +128,9 @@ export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
     return Object.fromEntries(entries)
   }
 
-  /** As in kubectl, a merge overrides the keys above it, and its first mapping overrides the others. */
+  /**
+   * As in kubectl, a merge overrides the keys above it, and its first mapping overrides the others.
+   */
   function entriesOf(
     { key, value }: YAMLMap.Parsed['items'][number],
     depth: number,
@@ -135,7 +149,7 @@ export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
   return convert(root, 0)
 }
 
-/** Leaves out the name, which may be a password that begins with `*`. */
+/** The message omits the alias's name, which may be an unquoted password that begins with `*`. */
 const NO_ANCHOR = `an alias has no anchor before it in its document (or in its item, in a List above ${MAX_ALIASED_LIST_BYTES / 1e6} MB)`
 
 export function keyOf(key: Scalar.Parsed): string {
