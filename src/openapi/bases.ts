@@ -5,7 +5,10 @@ import { MAX_BASES } from './limits.ts'
 import type { Operation } from './operation.ts'
 import { child, entriesOf, errorAt, itemsOf, optionalText, textOf, type Node } from './source.ts'
 
-/** The first of `overrides` that lists a server replaces the servers of the description. */
+/**
+ * Returns the base paths, as lists of segments. The first of `overrides` that lists a server
+ * replaces the description's own servers.
+ */
 export function describedBases(root: Node, overrides: readonly (Node | undefined)[]): string[][] {
   const servers = [...overrides, child(root, 'servers')]
     .map((node) => (node === undefined ? [] : itemsOf(node)))
@@ -14,7 +17,7 @@ export function describedBases(root: Node, overrides: readonly (Node | undefined
   return [...new Map(paths.map(baseOf).map((base) => [base.join('/'), base])).values()]
 }
 
-/** `basePath`, after any path that `host` or Azure's host template has. */
+/** Swagger 2's `basePath`, preceded by any path in `host` or in Azure's host template. */
 function swaggerBase(root: Node): string {
   const template = optionalText(child(root, 'x-ms-parameterized-host'), 'hostTemplate')
   const host = (template ?? optionalText(root, 'host') ?? '').replace(/^(?:[^/]*\/\/)?[^/]*/, '')
@@ -51,7 +54,7 @@ function pathsOfServer(server: Node): string[] {
   return paths
 }
 
-/** Says if the base paths of the description look wrong. Writes would then be refused. */
+/** Warns if the description's base paths look wrong, because writes would then be refused. */
 export function baseWarnings(root: Node, operations: readonly Operation[]): string[] {
   const remedy = 'Use --base-path if the API is served elsewhere.'
   const url = optionalText(child(child(root, 'servers'), '0'), 'url')?.trim() ?? ''
@@ -68,7 +71,10 @@ export function baseWarnings(root: Node, operations: readonly Operation[]): stri
   return [`a path repeats the base path, so its route has it twice: ${first}${more}. ${remedy}`]
 }
 
-/** `/v1/jobs` repeats the end of `/v1`, and of `/api/v1`. */
+/**
+ * Whether the path begins with the end of the base path: `/v1/jobs` repeats the end of `/v1`, and
+ * of `/api/v1`.
+ */
 function repeatsEnd(base: readonly string[], segments: Operation['segments']): boolean {
   return base.some((_, start) => base.slice(start).every((text, i) => segments[i] === text))
 }

@@ -1,4 +1,7 @@
-/** Tells what the routes do with each write of an API. It matches path templates, not example values. Pure. */
+/**
+ * Tells what the routes do with each write of an API. It matches path templates, not example
+ * values. Pure.
+ */
 import { READS, type Config } from '../config/config.ts'
 import { valuesOf } from '../config/pattern.ts'
 import { coversMethod, strictest, type Routes } from '../core/routing/route.ts'
@@ -17,7 +20,7 @@ export interface Coverage {
   readonly route?: string
   readonly scope?: string | undefined
   readonly declare?: readonly string[] | undefined
-  /** Why the write is refused or unfenced, or when it is. */
+  /** Why, or under which conditions, the write is refused or unfenced. */
   readonly detail?: string | undefined
   /** An error in the routes, with its remedy. */
   readonly finding?: string | undefined
@@ -34,7 +37,7 @@ const UNMATCHED: Readonly<Record<Config['unmatchedWrites'], WriteCoverage>> = {
   },
 }
 
-/** Reads are included if a route fences them. */
+/** Returns the coverage of each write, and of each read that has a route. */
 export function coverageOf(
   operations: readonly Operation[],
   routes: Routes,
@@ -51,7 +54,8 @@ export function coverageOf(
       if (route === undefined) return { method, path, ...UNMATCHED[unmatchedWrites] }
       const outcome = outcomeOn(route, routes, operation, segments)
       const finding = outcome.finding ?? collectionFinding(segments, method, routes, outcome)
-      // The formats may be guesses. `doubtsOf` warns if they have different scopes.
+      // A format may be a guess, so it gets no finding. `doubtsOf` warns if the formats have
+      // different scopes.
       return {
         method,
         path,
@@ -60,7 +64,7 @@ export function coverageOf(
       }
     })
   })
-  // Several formats often have one route.
+  // Remove duplicates, because several formats often share one route.
   return [...new Map(all.map((one) => [JSON.stringify(one), one])).values()]
 }
 
@@ -85,7 +89,10 @@ function ambiguityOf(
     : { result: RESULTS[route.config.mode], route: route.label, detail: forwarded }
 }
 
-/** A POST or DELETE on a collection writes its members, as S3's DeleteObjects does. So it needs their scopes. */
+/**
+ * Reports a POST or DELETE on a collection that is not fenced with its members' scopes. Such a
+ * request can write the members, as S3's DeleteObjects does.
+ */
 function collectionFinding(
   segments: readonly PathSegment[],
   method: string,

@@ -1,6 +1,6 @@
 /**
- * Reads the operations of a Swagger 2 or OpenAPI 3 description. Many published descriptions break the
- * specification, so a mistake is an error only if it could hide a write or the type of an id.
+ * Reads the operations of a Swagger 2 or OpenAPI 3 description. Many published descriptions break
+ * the specification, so a mistake is an error only if it could hide a write or the type of an id.
  */
 import { METHODS as HTTP_METHODS } from 'node:http'
 import { READS } from '../config/config.ts'
@@ -45,7 +45,8 @@ interface Reading {
 }
 
 /**
- * `basePath` replaces the base paths of the description.
+ * Reads the description in `file`. If `basePath` is given, it replaces the description's base
+ * paths.
  * @throws DescriptionError
  */
 export async function readDescription(file: string, basePath?: string): Promise<Description> {
@@ -138,7 +139,7 @@ function lacksIdType(operation: Operation): boolean {
   )
 }
 
-/** One warning for all of them. */
+/** Returns one warning for all placeholders in the paths of writes that no parameter describes. */
 function undescribedNames(operations: readonly Operation[]): string[] {
   const names = operations
     .filter(({ method }) => !READS.has(method))
@@ -171,12 +172,15 @@ async function pathsOf(root: Node, references: References): Promise<[string, Nod
   const paths = await references.follow(child(root, 'paths'))
   if (paths.value === undefined) throw errorAt(paths, 'is missing')
   if (!isMapping(paths.value)) throw errorAt(paths, 'must be a mapping')
-  // Azure lists operations that differ only in their query separately.
+  // Azure uses `x-ms-paths` for operations that differ only in their query.
   const entries = [...entriesOf(paths), ...entriesOf(child(root, 'x-ms-paths'))]
   return entries.filter(([key]) => !key.startsWith('x-'))
 }
 
-/** The operations of a path item, by method. An unknown mapping is an error, because it may be a misspelt write. */
+/**
+ * The operations of a path item, by method. An unknown key whose value is a mapping is an error,
+ * because it may be a misspelt write method.
+ */
 function methodsOf(item: ReadonlyMap<string, Node>, reading: Reading): [string, Node][] {
   return [...item].flatMap(([key, node]): [string, Node][] => {
     if (key.toLowerCase() === 'query' || HTTP_METHODS.includes(key.toUpperCase()))
@@ -200,7 +204,10 @@ function methodsOf(item: ReadonlyMap<string, Node>, reading: Reading): [string, 
   })
 }
 
-/** `pathMistakes` are those in parameters that may belong to the path. */
+/**
+ * Reads parameter lists, and collects their mistakes. `pathMistakes` are the mistakes in parameters
+ * that may be path parameters.
+ */
 async function readParameters(lists: readonly (Node | undefined)[], reading: Reading) {
   const { references } = reading
   const parameters: Parameter[] = []

@@ -1,6 +1,7 @@
 /**
- * Finds writes that may reach one resource, and that the routes give different scopes. `init` asks about them, and
- * `check` warns. A description cannot prove that they do, so they are no findings. Pure.
+ * Finds writes that may reach the same resource, but get different scopes from the routes. `init`
+ * asks about them, and `check` warns. They are doubts rather than findings, because a description
+ * cannot prove that the resource is the same. Pure.
  */
 import { groupBy } from '../base/lists.ts'
 import { READS } from '../config/config.ts'
@@ -21,10 +22,10 @@ import { samplePath } from './variants.ts'
 import { familyOf, isIdName, isPlural, nounsOf, subjectOf, wordsOf } from './words.ts'
 
 export interface Doubt {
-  /** Equal for doubts of one kind. */
+  /** What the user has to decide. Doubts of one kind have the same question. */
   readonly question: string
   readonly fact: string
-  /** The label of the route that it concerns most. */
+  /** The label of the route that the doubt concerns most. */
   readonly route: string
 }
 
@@ -34,7 +35,10 @@ interface Access {
   readonly base: readonly string[]
   /** The position of the resource's id among the operation's segments. */
   readonly index: number
-  /** Equal where one resource has the same id. */
+  /**
+   * The kind of id, such as `int` or `name`. Accesses with equal values are assumed to give a
+   * resource the same id.
+   */
   readonly idKind: string
 }
 
@@ -58,7 +62,10 @@ export function doubtsOf(described: readonly Operation[], routes: Routes): Doubt
   return [...new Map(doubts.map((doubt) => [doubt.fact, doubt])).values()]
 }
 
-/** One for each spelling of the path up to the id. Scopes below a resource are the user's choice. */
+/**
+ * Returns one access for each spelling of the path up to the id. The rest of the path is ignored,
+ * because scopes below a resource are the user's choice.
+ */
 function accessesTo({ writes, id }: Resource): Access[] {
   const idKind = keyOf({ id })
     .map((one) => routeTypeOf(one) ?? (isIdName(one.name) ? 'id' : 'name'))
@@ -78,9 +85,10 @@ function accessesTo({ writes, id }: Resource): Access[] {
   )
 }
 
-/** Groups that may be one kind of resource. Each resource is in at least one. */
+/** Groups the resources that may be of one kind. Each resource is in at least one group. */
 function relatedResources(resources: readonly Resource[]): Resource[][] {
-  // /users/{id}, /admin/users/{id}, /avatars/{userId}, /banUser/{id} and /me/keys/{id}
+  // All of these may refer to a user: /users/{id}, /admin/users/{id}, /avatars/{userId},
+  // /banUser/{id} and /me/keys/{id}.
   const names = resources.flatMap((resource) => {
     const words = isAction(resource) ? resource.noun.split(' ') : []
     if (resource.collection.includes('me')) words.push('user')
@@ -96,10 +104,13 @@ function relatedResources(resources: readonly Resource[]): Resource[][] {
   return [...kinds.values(), ...namesakes, ...siblings(resources, kinds)]
 }
 
-/** Parents that are no resource themselves. */
+/** Matches parent segments that are not resources themselves. */
 const NAMESPACE = /^(?:|admin|internal|public|private)$/
 
-/** The last segment may be a verb or a lookup: /jobs/requeue/{id}, /jobs/by-tag/{tag}. A plural is a collection. */
+/**
+ * Groups resources by parent if the segment before the id may be a verb or a lookup, as in
+ * /jobs/requeue/{id} and /jobs/by-tag/{tag}. Any other plural counts as a collection.
+ */
 function siblings(
   resources: readonly Resource[],
   kinds: ReadonlyMap<string, Resource[]>,
@@ -107,7 +118,7 @@ function siblings(
   const parentOf = (resource: Resource) => {
     const above = (levels: number) => nounsOf(...resource.prefix.slice(0, -levels)).join(' ')
     const isOther = (kind: string) => kind !== '' && kind !== resource.kind && kinds.has(kind)
-    // /jobs/actions/requeue/{id}
+    // The parent may be two levels up, as in /jobs/actions/requeue/{id}.
     return isAction(resource) && !isOther(above(1)) && isOther(above(2)) ? above(2) : above(1)
   }
   const below = resources.filter((one) => isLookup(one) || !isPlural(one.prefix.at(-1) ?? ''))
@@ -131,7 +142,10 @@ function siblings(
   })
 }
 
-/** A collection has reads or several methods, or an id that is named after it. */
+/**
+ * Whether the segment before the id may be an action rather than a collection. A collection has
+ * reads or several methods, or an id that is named after it.
+ */
 function mayBeAction(resource: Resource): boolean {
   const { isRead, writes, noun } = resource
   const methods = new Set(writes.map(({ method }) => method))
@@ -151,7 +165,10 @@ function isLookup(resource: Resource): boolean {
   return last[0] === 'by' || last.join() === wordsOf(idName(resource)).join()
 }
 
-/** `/projects/{project}/issues/{id}` and `/issues/{id}`. */
+/**
+ * Groups the nested accesses to a resource with its direct one, such as
+ * `/projects/{project}/issues/{id}` with `/issues/{id}`.
+ */
 function nestedAccesses(resources: readonly Resource[]): Access[][] {
   const byNoun = new Map(resources.toReversed().map((one) => [one.noun, one]))
   byNoun.delete('')
@@ -160,11 +177,11 @@ function nestedAccesses(resources: readonly Resource[]): Access[][] {
       operation.segments.flatMap((segment, index) => {
         if (isLiteral(segment) || index < prefixOf(operation).length + id.length) return []
         const previous = operation.segments[index - 1] ?? ''
-        // /objects/{type}/{objectId} has no second object.
+        // In /objects/{type}/{objectId}, the second parameter is not a nested resource.
         if (!isLiteral(previous) && index === prefixOf(operation).length + id.length) return []
         const collection = isLiteral(previous) ? previous : ''
         const names = [subjectOf(collection), subjectOf(segment.name)]
-        // /products/{id}/merge/{productIdToRemove}
+        // The resource may be the name's first noun: /products/{id}/merge/{productIdToRemove}.
         if (!isPlural(collection)) names.push(nounsOf(segment.name)[0] ?? '')
         const resource = names.map((name) => byNoun.get(name)).find((one) => one !== undefined)
         return resource === undefined ? [] : { resource, operation, index }
@@ -184,7 +201,10 @@ function nestedAccesses(resources: readonly Resource[]): Access[][] {
   })
 }
 
-/** The calls of one family, such as `/job.update` and `/job.delete`, with `/jobs/{id}`. `/me` is a `/users/{id}`. */
+/**
+ * Groups the writes of one family, such as `/job.update` and `/job.delete`, with the accesses to
+ * `/jobs/{id}`. `/me` is grouped with `/users/{id}`.
+ */
 function accessesWithoutId(
   operations: readonly Operation[],
   resources: readonly Resource[],
@@ -249,10 +269,13 @@ function looseIds(resource: Resource, routes: Routes): Doubt[] {
   })
 }
 
-/** Like `ANYTHING`, for the id of the resource. */
+/** Stands for the resource's id in a sample path, as `ANYTHING` does for other values. */
 const ID = '\ue001'
 
-/** Undefined if the write is refused or unfenced, or if the client can declare the resource's scope. */
+/**
+ * The route and the scope that an access gets. Undefined if the write is refused or unfenced, or if
+ * the client can declare the resource's scope.
+ */
 function scopeOn(
   { operation, base, index, idKind }: Access,
   routes: Routes,
@@ -273,7 +296,7 @@ function scopeOn(
     }
     const { values } = part.name
     const value = valueIn(route.shape, { ...part.name, values: undefined }, sample, span) as string
-    // A type refuses an id with text around it.
+    // A typed placeholder refuses an id with text around it.
     if (values?.example !== undefined && value.includes(ID) && value !== ID) return undefined
     takesAnyId ||= value.includes(ID) && values === undefined
     scope += value.replace(ID, `{${idKind}}`)

@@ -1,4 +1,6 @@
-/** Drafts routes for the writes of an API. It fences all of them, and notes what only the user can decide. Pure. */
+/**
+ * Drafts routes that fence the writes of an API, with notes on what only the user can decide. Pure.
+ */
 import { groupBy } from '../base/lists.ts'
 import { READS, type Route } from '../config/config.ts'
 import { parsePath } from '../config/pattern.ts'
@@ -32,7 +34,7 @@ import {
   wordsOf,
 } from './words.ts'
 
-/** A comment. It quotes the description. */
+/** A comment on a drafted route. It may quote the description. */
 export interface Note {
   readonly fact?: string
   /** What the user has to decide. Many routes may have the same question. */
@@ -82,7 +84,7 @@ export function draftRoutes(described: readonly Operation[]): Draft {
   return { routes: withDoubts(sorted, operations), omitted }
 }
 
-/** Asks about everything that `check` would warn of. */
+/** Adds a note for each doubt that `check` would warn of in the drafted routes. */
 function withDoubts(
   drafted: readonly DraftRoute[],
   operations: readonly Operation[],
@@ -116,14 +118,17 @@ const DEFAULTS = {
   allow: [],
 } satisfies Partial<Route>
 
-/** Sorts literals first, then names with more text around them, then plain names. Equal for equal shapes. */
+/**
+ * A sort key that puts literal segments first, then placeholders with more text around them, then
+ * bare placeholders. Paths of the same shape have the same key.
+ */
 function orderOf({ segments }: Entry): string {
   const keys = segments.map((segment) => {
     if (isLiteral(segment)) return `1${segment}`
     const { before, after } = segment
     return `2${999_999 - before.length - after.length}${before}/${after}`
   })
-  // A path that ends in a name would also take the longer ones.
+  // A route that ends in a placeholder also matches longer paths, so it sorts after them.
   return [...keys, segments.every(isLiteral) ? '0' : '3'].join('\0')
 }
 
@@ -136,7 +141,10 @@ function isExpressible(segments: readonly PathSegment[]): boolean {
   )
 }
 
-/** One route, and another for each further base path and each suffix of the id. All have the same scope. */
+/**
+ * The routes of a resource: one for each base path and each suffix of the id. All have the same
+ * scope.
+ */
 function resourceRoutes(resource: Resource): Entry[] {
   const { id, writes } = resource
   const scope = scopeOf(resource.scope)
@@ -145,11 +153,12 @@ function resourceRoutes(resource: Resource): Entry[] {
     const prefix = prefixOf(operation)
     const rest = operation.segments.slice(prefix.length)
     const spelled = id.map((variable, i) => ({ ...variable, after: (rest[i] as Variable).after }))
-    // The suffix of a value with slashes need not be in its first segment.
+    // If the id can contain slashes, its first segment may lack the suffix. So route both forms.
     const ids = isLong ? [spelled, id] : [spelled]
     return ids.map((one) => [...prefix, ...one])
   })
-  // Without its list, an unknown format would become a part of the id.
+  // If the formats are not listed, the id must exclude dots. Otherwise an unknown format would
+  // become part of the id.
   const hasOpenFormat = writes.some(({ format }) => format === 'open')
   const patterns = id.flatMap(({ name, type, pattern }, i) => {
     const isLoose = hasOpenFormat && i === id.length - 1 && type !== 'int' && type !== 'uuid'
@@ -182,11 +191,17 @@ function scopeOf(segments: readonly PathSegment[]): string {
   return patternOf(segments.map((one) => (isLiteral(one) ? one : { ...one, type: undefined })))
 }
 
-/** It still declares, because `/jobs/current` may be another name of `/jobs/17`. */
+/**
+ * The question for a write that may not touch its collection's members. Its route declares their
+ * scopes anyway, because `/jobs/current` may be another name of `/jobs/17`.
+ */
 const NO_MEMBER =
   'if this writes a setting or a resource of its own, and none of the declared ones, remove declare.'
 
-/** A longer list of unrelated resources is not worth repeating for every POST. */
+/**
+ * The most resources to declare on a guess. A longer list of unrelated resources is not worth
+ * repeating for every POST.
+ */
 const MAX_GUESSES = 100
 
 /** Routes for the writes that have no id in their path. */
@@ -222,7 +237,8 @@ function literalRoutes(writes: readonly Operation[], resources: readonly Resourc
     }
     // POST /user/repos creates a /repos/{repo}, and PATCH /user changes a /users/{user}.
     const near = nearest(canonical, byNoun.get(subjectOf(canonical.at(-1) ?? '')) ?? ofWritten)
-    // The calls of a family may write one resource, so they all declare, or they all have one scope.
+    // The calls of a family may write one resource, so they all declare, or they all have one
+    // scope.
     const family = families.get(familyOf(first)) as Family
     if (
       family.namesResource ||
@@ -248,7 +264,7 @@ function literalRoutes(writes: readonly Operation[], resources: readonly Resourc
 /** The writes without an id whose paths begin with the same noun. */
 interface Family {
   readonly posts: boolean
-  /** Whether the request says which resources it writes. */
+  /** Whether the request probably identifies the resources that it writes. */
   readonly namesResource: boolean
   readonly scope: string
 }
@@ -313,7 +329,10 @@ function groupByPath(
   return [...groups.values()]
 }
 
-/** Names the collections below a resource, because a user may want to own their members separately. */
+/**
+ * A note that lists the collections below a resource, because a user may want separate scopes for
+ * their members.
+ */
 function childrenNote(operations: readonly Operation[], idLength: number): Note[] {
   const children = operations.flatMap((operation) => {
     const [first, ...others] = operation.segments.slice(prefixOf(operation).length + idLength)

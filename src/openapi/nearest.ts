@@ -1,4 +1,7 @@
-/** Finds the resources that a write without an id may reach, by the first segments of their paths. Pure. */
+/**
+ * Finds the resources that a write without an id may reach, by the first segments of their paths.
+ * Pure.
+ */
 import { withoutSuffix, type Resource } from './resources.ts'
 
 /** A tree with one level for each segment of a collection. */
@@ -6,7 +9,7 @@ export interface Collections {
   readonly children: Map<string, Collections>
   /** The resources whose collection ends here. */
   readonly members: Resource[]
-  /** Those and all below. */
+  /** The resources of this node and of all nodes below it. */
   readonly all: Resource[]
 }
 
@@ -27,7 +30,10 @@ export function indexCollections(resources: readonly Resource[]): Collections {
   return root
 }
 
-/** The resources of the nearest collection at or above `path`: jobs, for /jobs, /jobs/bulk and /jobs:import. */
+/**
+ * The resources of the nearest collection at or above `path`. For example, /jobs, /jobs/bulk and
+ * /jobs:import all yield the jobs.
+ */
 export function membersOf(path: readonly string[], root: Collections): Resource[] {
   const levels = levelsAlong(path, root).map((nodes) => nodes.flatMap((node) => node.members))
   const members = levels.findLast((level) => level.length > 0) ?? []
@@ -41,7 +47,10 @@ export function nearest(path: readonly string[], root: Collections): Resource[] 
   return nodes.reduce<Resource[]>((found, { all }) => found.concat(all), [])
 }
 
-/** The nodes that match the first 0, 1, 2 … segments. `jobs.json` matches the collections `jobs` and `job`, too. */
+/**
+ * The nodes that match the first 0, 1, 2 … segments. `jobs.json` matches the collections `jobs` and
+ * `job`, too.
+ */
 function levelsAlong(path: readonly string[], root: Collections): Collections[][] {
   const levels = [[root]]
   for (const segment of path) {

@@ -3,14 +3,17 @@ import type { ValueType } from '../config/pattern.ts'
 
 export interface Operation {
   readonly method: string
-  /** As the description has it, without a base path. */
+  /** The path as written in the description, without a base path. */
   readonly path: string
   readonly segments: readonly PathSegment[]
-  /** Set if this is one of the operations that a `.{format}` stands for. `open`: the formats are not listed. */
+  /**
+   * Set if the operation was expanded from a path that ends in `.{format}`. `open` means that the
+   * description does not list the formats.
+   */
   readonly format?: 'listed' | 'open'
   /** The base path of each server. There is at least one, which may have no segments. */
   readonly bases: readonly (readonly string[])[]
-  /** Its summary, or else its id. May be empty. */
+  /** The operation's summary, or else its `operationId`. May be empty. */
   readonly summary: string
   readonly parameters: readonly Parameter[]
   /** Whether the request body is an array. */
@@ -25,7 +28,9 @@ export interface ValueRule {
   readonly type?: ValueType | 'text' | undefined
   /** With the type `text`: a regular expression for the whole value. */
   readonly pattern?: string | undefined
-  /** Why one resource may have several values. Completes a sentence that begins with the parameter. */
+  /**
+   * Why one resource may have several values. Completes a sentence that begins with the parameter.
+   */
   readonly doubt?: string | undefined
   /** Whether a value may have slashes: `{+name}`, `{key+}`. */
   readonly isLong?: boolean | undefined
@@ -40,15 +45,18 @@ export interface Parameter extends ValueRule {
   readonly style?: string | undefined
 }
 
-/** Literal text is decoded. */
+/** A segment of literal text, already percent-decoded, or one with a parameter. */
 export type PathSegment = string | Variable
 
-/** Several parameters in one segment, such as `{base}...{head}`, count as one. */
+/**
+ * A path segment with a parameter. Several parameters in one segment, such as `{base}...{head}`,
+ * count as one.
+ */
 export interface Variable extends ValueRule {
   readonly name: string
   readonly before: string
   readonly after: string
-  /** Whether it says what to do, and not with which resource: `/jobs/{action}/{id}`. */
+  /** Whether the parameter selects an action rather than a resource: `/jobs/{action}/{id}`. */
   readonly isAction?: boolean | undefined
 }
 

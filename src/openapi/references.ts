@@ -1,6 +1,6 @@
 /**
- * Follows `$ref`s within a file and to other local files, never to a URL. Only references that routing
- * needs are followed: most of a large description consists of schemas and examples.
+ * Follows `$ref`s within a file and to other local files, never to a URL. Only references that
+ * routing needs are followed: most of a large description consists of schemas and examples.
  */
 import { statSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
@@ -9,7 +9,7 @@ import { $RefParser, type $Refs } from '@apidevtools/json-schema-ref-parser'
 import { isMapping } from '../config/shape.ts'
 import { child, errorAt, readSource, textOf, type Node, type Source } from './source.ts'
 
-/** The library opens nothing itself. */
+/** Keeps the library from opening files or URLs itself. */
 const OFFLINE = { resolve: { external: false, file: false, http: false } } as const
 
 const URL_START = /^(?:[a-z][a-z0-9+.-]*:|\/\/)/i

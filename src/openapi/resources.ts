@@ -1,7 +1,8 @@
 /**
- * Groups operations by top-level resource: the path up to its first parameter, and those that always
- * follow directly, as in `/repos/{owner}/{repo}`. Everything below it shares its scope, because the
- * DELETE of a parent usually removes the children. Pure.
+ * Groups operations by top-level resource. A resource's path runs up to its first parameter, and
+ * includes the parameters that always follow directly, as in `/repos/{owner}/{repo}`. Everything
+ * below a resource shares its scope, because the DELETE of a parent usually removes the children.
+ * Pure.
  */
 import { groupBy } from '../base/lists.ts'
 import { READS } from '../config/config.ts'
@@ -27,27 +28,36 @@ import {
 export interface Resource {
   /** The literal segments before the id, beginning with the first base path. */
   readonly collection: readonly string[]
-  /** The same without the base path. */
+  /** `collection` without the base path. */
   readonly prefix: readonly string[]
-  /** With names that are valid in a pattern, and a type only if all operations agree on it. */
+  /**
+   * The parameters of the id. Their names are valid in a pattern. Each has the type that the
+   * operations agree on (see `commonId`).
+   */
   readonly id: readonly Variable[]
-  /** Empty if the API only reads it by its id. It may still create it. */
+  /** Empty if the operations with this id only read. The API may still create such resources. */
   readonly writes: readonly Operation[]
   readonly isRead: boolean
   /** Equal for collections that differ only in a base path, a version, a verb or a plural. */
   readonly kind: string
-  /** What it is called: `user`, for `/admin/users/{id}` and `/user/name/{name}`. May be empty. */
+  /** The resource's name: `user`, for `/admin/users/{id}` and `/user/name/{name}`. May be empty. */
   readonly noun: string
-  /** The path that names its scope. Resources of one kind with the same type of id share it. */
+  /** The path that serves as its scope. Resources of one kind with the same type of id share it. */
   readonly scope: readonly PathSegment[]
 }
 
 type Collection = Omit<Resource, 'kind' | 'noun' | 'scope'>
 
-/** Literal text in place of a parameter that names no resource. A pattern has `*` there, and a scope nothing. */
+/**
+ * Literal text that replaces a parameter which identifies no resource, such as an API version. It
+ * becomes `*` in a pattern, and is omitted from a scope.
+ */
 export const SELECTOR = '\ue002'
 
-/** Replaces the parameters that come before all collections, as in `/api/{version}/jobs/{id}`. */
+/**
+ * Puts `SELECTOR` in place of the parameters that select a version, language or format of the whole
+ * API, as in `/api/{version}/jobs/{id}`.
+ */
 export function withSelectors(operations: readonly Operation[]): Operation[] {
   const hasSelector = (operation: Operation) => {
     const prefix = prefixOf(operation)
@@ -55,7 +65,8 @@ export function withSelectors(operations: readonly Operation[]): Operation[] {
     return next !== undefined && isApiSelector(first as Variable, prefix.at(-1) ?? '')
   }
   const placeOf = (operation: Operation) => prefixOf(operation).join('/')
-  // Beside DELETE /{locale} or PUT /{tenant}/jobs, the segment names a resource.
+  // If a write such as DELETE /{locale} or PUT /{tenant}/jobs has an id at the same position, the
+  // segment identifies a resource and is kept.
   const idPlaces = new Set(
     operations
       .filter((one) => !READS.has(one.method) && idOf(one).length > 0 && !hasSelector(one))
@@ -98,14 +109,14 @@ export function resourcesOf(operations: readonly Operation[]): Resource[] {
     keyOf(one)
       .map((variable) => `/${routeTypeOf(variable) ?? ''}`)
       .join('')
-  // The plainest spelling names the scope.
+  // The simplest spelling of the path becomes the scope.
   const lengthOf = ({ path, id }: (typeof named)[number]) =>
     path.length + (id[0]?.before === '' && id[0].after === '' ? 0 : 2)
   const scopes = new Map<Collection, readonly PathSegment[]>()
   for (const group of groupBy(named, (one) => `${one.kind}/${typesOf(one)}`)) {
     const written = group.filter(({ writes }) => writes.length > 0)
     const [main = group[0]] = written.toSorted((a, b) => lengthOf(a) - lengthOf(b))
-    // The path of a single resource is its scope, even if that has a verb.
+    // If only one resource of the group is written, its full path is the scope, even with a verb.
     const path = written.length > 1 ? main.path : main.collection
     for (const one of group)
       scopes.set(one, [
@@ -131,8 +142,9 @@ function siblingKey({ collection, id }: Collection): string {
 }
 
 /**
- * Whether the last segment of the collection says what to do with the resource: `/secret/delete/{path}`, its sibling
- * `/secret/data/{path}`, or `/deployment/health/{deploymentId}`.
+ * Whether the last segment of the collection says what to do with the resource:
+ * `/secret/delete/{path}`, its sibling `/secret/data/{path}`, or
+ * `/deployment/health/{deploymentId}`.
  */
 function isAction(one: Collection, withVerbs: ReadonlySet<string>): boolean {
   const [parent = '', last = ''] = one.collection.slice(-2)
@@ -156,7 +168,8 @@ export function idOf(operation: Operation): Variable[] {
     const isBare =
       segment.isLong !== true && segment.before === '' && withoutSuffix(segment.after) === ''
     if (id.length > 0 && !isBare) break
-    // /jobs/{id}/{field}: a number or UUID is a complete id, and an enum chooses a part.
+    // Stop at a parameter that selects a part of the resource, as in /jobs/{id}/{field}. A number
+    // or UUID is already a complete id, and an enum selects a part.
     const previous = keyOf({ id }).at(-1)
     const isPart =
       segment.choices !== undefined ||
@@ -173,7 +186,10 @@ export function idOf(operation: Operation): Variable[] {
 
 const ALIAS_NAME = /(?:name|slug|login|email)$/i
 
-/** The writes decide. Reads count only where those give no type. */
+/**
+ * Merges the ids of a resource's operations. The writes determine each type, and reads count only
+ * where the writes give none.
+ */
 function commonId(writes: readonly Operation[], all: readonly Operation[]): Variable[] {
   const ids = (writes.length > 0 ? writes : all).map(idOf)
   const shortest = ids.reduce((best, id) => (id.length < best.length ? id : best))
@@ -183,7 +199,8 @@ function commonId(writes: readonly Operation[], all: readonly Operation[]): Vari
     while (names.has(name)) name += '_id'
     names.add(name)
     const variables = ids.flatMap((id) => id[i] ?? [])
-    // A parameter without a type is the same as its namesake with one. Under another name, it may be any text.
+    // An untyped parameter takes the type of a typed one with the same name. Under another name, it
+    // may be any text.
     const typed = new Set(variables.flatMap((one) => (one.type === undefined ? [] : one.name)))
     const isOther = (one: Variable) => typed.size > 0 && !typed.has(one.name) && !isIdName(one.name)
     const written = commonRule(
@@ -196,7 +213,7 @@ function commonId(writes: readonly Operation[], all: readonly Operation[]): Vari
     const rule =
       written.type === undefined && written.isLong !== true ? { ...ofAll, isLong: false } : written
     const { before, after, isAction } = variable
-    // /jobs/{state}/{id}
+    // The parameter may only qualify the id that follows it, as in /jobs/{state}/{id}.
     const isBeforeId =
       isAction !== true &&
       isIdName(shortest[i + 1]?.name ?? '') &&
@@ -209,7 +226,10 @@ function commonId(writes: readonly Operation[], all: readonly Operation[]): Vari
   })
 }
 
-/** Removes a format or a custom method, which name no other resource: `.json`, `:cancel`. */
+/**
+ * Removes a format or a custom method, such as `.json` or `:cancel`. Neither identifies another
+ * resource.
+ */
 export function withoutSuffix(text: string): string {
   return text.replace(/[.:].*/s, '')
 }

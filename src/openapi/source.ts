@@ -1,4 +1,6 @@
-/** Reads one file of an API description, and finds the positions of its values for error messages. */
+/**
+ * Reads one file of an API description, and finds the positions of its values for error messages.
+ */
 import { EVENT_ID, YAMLException, getScalarValue, parseEvents, type Event } from 'js-yaml'
 import { messageOf } from '../base/errors.ts'
 import { readTextFile } from '../base/text-file.ts'
@@ -7,10 +9,13 @@ import { plainWhitespace } from '../config/whitespace.ts'
 import { countTokens, MAX_BYTES, MAX_TOKENS } from './limits.ts'
 import { YAML, loadYaml } from './yaml.ts'
 
-/** The message names the place. It may quote the description, so sanitize it for a terminal. */
+/**
+ * An error in a description. The message gives its location. It may quote the description, so
+ * sanitize it for a terminal.
+ */
 export class DescriptionError extends Error {}
 
-/** Finds its place only when the message is read, because that parses the file again. */
+/** Computes its location only when the message is read, because that parses the file again. */
 class NodeError extends DescriptionError {
   readonly #describe: () => string
 
@@ -77,7 +82,10 @@ function parseYaml(name: string, written: string): Source {
   return { name, text: loaded.text, value: documents[0] }
 }
 
-/** The parser stops at another line than these, or does not name them. */
+/**
+ * A hint about a code fence or comments in JSON. The parser reports those at another line, or does
+ * not identify them.
+ */
 function hintFor(text: string): string {
   if (text.trimStart().startsWith('```')) return '; remove the Markdown code fence'
   return /^\s*(?:\/[/*]|\{[^]*\n[ \t]*\/[/*])/.test(text) ? '; JSON cannot have comments' : ''
@@ -90,7 +98,10 @@ export function child({ source, keys, value }: Node, key: string): Node {
   return { source, keys: [...keys, key], value: found ?? undefined }
 }
 
-/** PHP and Lua write an empty mapping and an empty list alike. */
+/**
+ * Whether the node is absent, `{}` or `[]`. PHP and Lua write an empty mapping and an empty list
+ * alike.
+ */
 function isEmpty({ value = [] }: Node): boolean {
   return typeof value === 'object' && Object.keys(value ?? []).length === 0
 }
@@ -131,7 +142,10 @@ export function errorAt({ source, keys }: Node, message: string): DescriptionErr
   })
 }
 
-/** Where the entry at `keys` begins, or its nearest ancestor. Undefined in JSON that is past the limits for YAML. */
+/**
+ * The offset of the entry at `keys`, or else of its nearest ancestor. Undefined if the text cannot
+ * be parsed as YAML, such as JSON that exceeds the limits for YAML.
+ */
 function offsetOf(text: string, keys: readonly string[]): number | undefined {
   if (countTokens(text) > MAX_TOKENS.yaml) return undefined
   let events: Event[]

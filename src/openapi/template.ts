@@ -1,4 +1,7 @@
-/** Parses the path of an operation, with the placeholders that generators take over from their frameworks. Pure. */
+/**
+ * Parses the path of an operation, with the placeholders that generators take over from their
+ * frameworks. Pure.
+ */
 import { unescape } from 'node:querystring'
 import {
   isLiteral,
@@ -19,7 +22,10 @@ const FORMAT_NAME =
 const USUAL_FORMATS = ['json', 'xml']
 const MAX_FORMATS = 20
 
-/** One spelling, or one for each value of a final `.{format}`. Undefined if the braces do not match. */
+/**
+ * Parses a path into one spelling, or into one for each value of a final `.{format}`. Undefined if
+ * the braces do not match.
+ */
 export function spellingsOf(
   path: string,
   parameters: readonly Parameter[],
@@ -59,7 +65,10 @@ export function spellingsOf(
   return spellings
 }
 
-/** ASP.NET ignores case, so its descriptions have `{id}` in the path and `Id` in the parameter. */
+/**
+ * Finds a path parameter by name, ignoring case if there is no exact match. ASP.NET ignores case,
+ * so its descriptions can have `{id}` in the path and `Id` in the parameter.
+ */
 export function pathParameter(
   parameters: readonly Parameter[],
   name: string,
@@ -141,7 +150,10 @@ function variableOf(pieces: readonly string[], describe: Describe): Variable {
   }
 }
 
-/** For several parameters in one segment. `pieces` alternates between names and the text between them. */
+/**
+ * The rule for a segment with several parameters. `pieces` alternates between names and the text
+ * between them.
+ */
 function compositeRule(pieces: readonly string[], describe: Describe): ValueRule {
   const rules = pieces.filter((_, i) => i % 2 === 0).map(describe)
   if (rules.every(({ type }) => type === 'int')) {

@@ -1,4 +1,6 @@
-/** Works out which values a path parameter takes, from the many ways in which descriptions say so. */
+/**
+ * Works out which values a path parameter takes, from the many ways in which descriptions say so.
+ */
 import { valuesLike } from '../config/pattern.ts'
 import type { ValueRule } from './operation.ts'
 import type { References } from './references.ts'
@@ -13,7 +15,9 @@ import {
 } from './source.ts'
 import { isIdName, wordsOf } from './words.ts'
 
-/** Includes the names that generators take from their languages. */
+/**
+ * Matches the names of integer types, including those that generators take from their languages.
+ */
 const INTEGER =
   /^(?:u?int(?:eger)?|u?long|short|bigint|snowflake|[su]?(?:int|fixed|i|u)(?:8|16|32|64))$/
 const NUMBER = /^(?:number|float|double|decimal|numeric)$/
@@ -71,7 +75,10 @@ export async function readValues(parameter: Node, references: References): Promi
   return { ...rule, isLong: isLong || rule.isLong, doubt: rule.doubt ?? doubt }
 }
 
-/** A schema lists its examples, and a parameter names them. */
+/**
+ * The example and default values of a schema or parameter. `examples` is a list in a schema, and a
+ * mapping in a parameter.
+ */
 function examplesOf(node: Node): unknown[] {
   const several = child(node, 'examples')
   const items = Object.keys(several.value ?? {}).map((key) => child(several, key))
@@ -81,7 +88,7 @@ function examplesOf(node: Node): unknown[] {
   ]
 }
 
-/** For one parameter. Schemas can refer to each other in a cycle. */
+/** How many schemas are visited for one parameter. Schemas can refer to each other in a cycle. */
 const MAX_SCHEMAS = 50
 
 async function ruleOf(
@@ -105,7 +112,7 @@ async function ruleOf(
     ...(await all([...(target === node ? [] : [target]), ...itemsOf(child(node, 'allOf'))])),
     commonRule(await all(options)),
   ]
-  // All of them hold, so the narrowest one decides.
+  // A value must satisfy all these rules, so use the narrowest one.
   return (
     rules.find(({ type }) => type === 'int' || type === 'uuid') ??
     rules.find(({ pattern, doubt, choices }) => (pattern ?? doubt ?? choices) !== undefined) ??
@@ -136,7 +143,8 @@ function ownRule(schema: Node): ValueRule {
   // Protocol buffers and ASP.NET Core also allow a number in a string, and then give its format.
   if (isNumeric(format) || isNumberEnum || (numbers > 0 && numbers === types.length)) {
     const { value: minimum } = child(schema, 'minimum')
-    // Generators give the lowest value of the integer type, although no id is negative.
+    // Ignore a very low minimum. Generators emit the lowest value of the integer type, even though
+    // no id is negative.
     const isSigned = typeof minimum === 'number' && minimum < 0 && minimum > -32768
     return isSigned ? { type: 'text', pattern: `0|-?${POSITIVE}` } : { type: 'int' }
   }
@@ -149,7 +157,10 @@ function ownRule(schema: Node): ValueRule {
   return types.length === 0 ? pattern : { type: 'text', ...pattern }
 }
 
-/** A misspelt type would silently leave an id without its type. */
+/**
+ * Returns the normalised name of a type. Throws for an unknown one, because a misspelt type would
+ * silently leave an id untyped.
+ */
 function typeOf(node: Node): string {
   const type = textOf(node)
     .trim()
@@ -159,7 +170,10 @@ function typeOf(node: Node): string {
   throw errorAt(node, 'must be one of integer, string, number, boolean, array, object')
 }
 
-/** A rule for values that follow any of `rules`. Those that say nothing do not count. */
+/**
+ * Merges rules into one for the values that satisfy any of them. Rules without a type do not affect
+ * the type.
+ */
 export function commonRule(rules: readonly ValueRule[]): ValueRule {
   const known = rules.filter(({ type }) => type !== undefined)
   const isLong = rules.some((rule) => rule.isLong)
@@ -184,7 +198,7 @@ export const POSITIVE = '[1-9][0-9]{0,18}'
 const UUIDS = ['1', '4', '5', '7'].map((version) => `abcdef01-2345-${version}789-abcd-ef0123456789`)
 const NUMBERS = Array.from({ length: 19 }, (_, i) => '1'.repeat(i + 1))
 
-/** What a framework's constraint says, as in `{id:int}`, `<uuid:id>` and `{id:[0-9]+}`. */
+/** Converts a framework's constraint to a rule, as in `{id:int}`, `<uuid:id>` and `{id:[0-9]+}`. */
 export function constraintRule(constraint: string): ValueRule {
   const [name = ''] = constraint.toLowerCase().split(':')
   if (INTEGER.test(name)) return { type: 'int' }
@@ -193,7 +207,7 @@ export function constraintRule(constraint: string): ValueRule {
   return /^\w*(?:\(.*\))?$/.test(name) ? {} : patternRule(constraint)
 }
 
-/** Removes what only PHP, Java or POSIX write. */
+/** Rewrites the regular expression syntax that is specific to PHP, Java or POSIX. */
 function plainPattern(pattern: string): string {
   return pattern
     .replace(/^\/(.+)\/[a-z]*$/, '$1')
@@ -208,7 +222,7 @@ function patternRule(pattern: string): ValueRule {
   const source = written.replace(/^(?:\^|\\A)|(?:\$|\\[zZ])$/g, '')
   // In JSON Schema, a pattern with one anchor describes only one end of the value.
   const isPartial = /^(?:\^|\\A)/.test(written) !== /(?:\$|\\[zZ])$/.test(written)
-  // Ids with slashes, and "any segment", restrict nothing that a route could use.
+  // A pattern that contains a slash, or that matches any segment, gives a route nothing to check.
   if (source === '' || /\/|^\.[*+]$/.test(source)) return {}
   const values = valuesLike(source)
   if ('error' in values) return {}
@@ -218,11 +232,11 @@ function patternRule(pattern: string): ValueRule {
   const uuid = UUIDS.flatMap((one) => [one, one.toUpperCase()]).find(takes)
   if (uuid !== undefined && !takes(uuid.slice(1)) && !takes('17')) return { type: 'uuid' }
   if (isPartial || !/[*+}|]/.test(source)) return {}
-  // Both cases of a hexadecimal id name one resource, so only one is accepted.
+  // A hexadecimal id means the same resource in upper and lower case, so accept only lower case.
   const lower = source.replace(/\[[^[\]]*\]/g, (set) =>
     set.includes('a-f') ? set.replace('A-F', '') : set,
   )
-  // As in \d+|me and \d+(-\w+)?.
+  // Whether the pattern accepts both numbers and other text, as \d+|me and \d+(-\w+)? do.
   const isMixed = takes('17') && /(?:^|\|)(?:\((?:\?:)?)?(?:\\d|\[0-9\])[+*]/.test(source)
   return isMixed ? { type: 'text', doubt: TWO_KINDS } : { type: 'text', pattern: lower }
 }

@@ -18,7 +18,7 @@ export interface Variant {
   readonly route: CompiledRoute | undefined
 }
 
-/** A path whose values match no literal of a route. */
+/** Fills each parameter of a path with `ANYTHING`, which matches no literal text of a route. */
 export function samplePath(segments: readonly PathSegment[]): string[] {
   return segments.map((one) => (isLiteral(one) ? one : one.before + ANYTHING + one.after))
 }
@@ -58,7 +58,10 @@ export class Variants {
     return { path, segments, route }
   }
 
-  /** Values that have routes of their own: `/jobs/_bulk_docs`, for `/{db}/_bulk_docs` and `/jobs/{doc}`. */
+  /**
+   * The variants for parameter values that have routes of their own. For example, the route
+   * `/{db}/_bulk_docs` gives the operation `/jobs/{doc}` the variant `/jobs/_bulk_docs`.
+   */
   #special(method: string, general: Variant): Variant[] {
     const known = general.segments.map((segment) => (isLiteral(segment) ? segment : undefined))
     return this.#index.overlapping(known, false).flatMap((route) => {
@@ -70,7 +73,7 @@ export class Variants {
         const text = wanted[i]
         if (isLiteral(segment) || typeof text !== 'string') continue
         segments[i] = text
-        // /jobs/search is no case of /jobs/{id} if the description lists both.
+        // /jobs/search is not a variant of /jobs/{id} if the description lists both.
         if (!accepts(segment, text) || this.#described.has(prefixKey(segments, i))) return []
         path = path.split(`{${segment.name}}`).join(text)
       }
@@ -79,7 +82,7 @@ export class Variants {
     })
   }
 
-  /** Values with slashes, if only values without them have a route. */
+  /** The variant for values with slashes, if only values without slashes have a route. */
   #withSlashes(method: string, { path, segments, route }: Variant): Variant[] {
     const longer = segments.flatMap((one): PathSegment[] =>
       isLiteral(one) || one.isLong !== true
@@ -108,7 +111,9 @@ function accepts(variable: Variable, text: string): boolean {
   return type === undefined || valuesOf(type).read(text) !== undefined
 }
 
-/** Whether each value of some enum has a special variant, so that none is left for the general one. */
+/**
+ * Whether each value of some enum has a special variant, so that none is left for the general one.
+ */
 function isExhausted({ segments }: Variant, special: readonly Variant[]): boolean {
   const covered = new Set(special.map((variant) => samplePath(variant.segments).join('/')))
   return segments.some((segment, i) => {

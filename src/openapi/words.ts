@@ -1,7 +1,10 @@
-/** Guesses what the English words in paths and summaries mean. A wrong guess must never split a scope. Pure. */
+/**
+ * Guesses what the English words in paths and summaries mean. A wrong guess must never split a
+ * scope. Pure.
+ */
 import { isLiteral, type Operation, type Variable } from './operation.ts'
 
-/** In lower case. Splits `camelCase`, and keeps `v1beta2` whole. */
+/** Splits text into lower-case words. Splits `camelCase`, but keeps `v1beta2` whole. */
 export function wordsOf(text: string): string[] {
   return text
     .replace(/([a-z])([A-Z])/g, '$1 $2')
@@ -56,14 +59,19 @@ export function isPlural(text: string): boolean {
 
 const GENERIC = /^(?:[gu]?u?id|pk|sid|name|key|path|slug|code|number|identifier|token|type|ref)$/
 
-/** What the name of a parameter says about its resource: `job` for `jobId`, and nothing for `id`. */
+/**
+ * What the name of a parameter says about its resource: `job` for `jobId`, and nothing for `id`.
+ */
 export function subjectOf(name: string): string {
   return nounsOf(name.replace(/^(?:username|login)$/i, 'user'))
     .filter((word) => !GENERIC.test(word))
     .join(' ')
 }
 
-/** `previous` is the segment before the parameter. `/payment-methods/{method}` has an id. */
+/**
+ * Whether a parameter selects an action. `previous` is the literal segment before it: in
+ * `/payment-methods/{method}`, the parameter is an id.
+ */
 export function isActionName({ name, choices = [] }: Variable, previous: string): boolean {
   const last = wordsOf(name).at(-1) ?? ''
   if (isPlural(previous) && nounsOf(previous).at(-1) === last) return false
@@ -73,26 +81,38 @@ export function isActionName({ name, choices = [] }: Variable, previous: string)
   )
 }
 
-/** Whether a parameter after an id is a value to store or a part of the resource: `/kv/{key}/{value}`. */
+/**
+ * Whether a parameter after an id is a value to store or a part of the resource:
+ * `/kv/{key}/{value}`.
+ */
 export function isValueName(name: string): boolean {
   return /^(?:new|to|target|dest(?:ination)?)\b|\b(?:val(?:ue)?|stat(?:e|us)|version|rev(?:ision)?|field|property|attribute|count|amount|quantity|ttl)$/.test(
     wordsOf(name).join(' '),
   )
 }
 
-/** Whether a parameter chooses a version, language or format of the whole API: `/api/{version}/jobs`. */
+/**
+ * Whether a parameter chooses a version, language or format of the whole API:
+ * `/api/{version}/jobs`.
+ */
 export function isApiSelector({ name, before }: Variable, previous: string): boolean {
   const isSelector = /^_?(?:api[-_]?)?(?:v|ver|version|locale|lang(?:uage)?|culture|format)$/i
   if (!isSelector.test(name) || nounsOf(before.replace(/^v$/i, '')).length > 0) return false
   return before !== '' || !(isPlural(previous) || isSelector.test(previous))
 }
 
-/** Tells `{jobId}` from `{slug}`. One resource may have both. */
+/**
+ * Whether a name suggests an id, such as `{jobId}`, rather than an alias such as `{slug}`. One
+ * resource may have both.
+ */
 export function isIdName(name: string): boolean {
   return /^(?:[gu]?u?id|pk)$/.test(wordsOf(name).at(-1) ?? '')
 }
 
-/** The first noun of a path without an id: `/settings`, `/v2/settings/mail` and `/settings.xml` are one family. */
+/**
+ * The first noun of a path without an id: `/settings`, `/v2/settings/mail` and `/settings.xml` are
+ * one family.
+ */
 export function familyOf({ segments }: Operation): string {
   return nounsOf(...segments.filter(isLiteral))[0] ?? ''
 }
@@ -100,7 +120,10 @@ export function familyOf({ segments }: Operation): string {
 const READING =
   /^(?:m?search|query|find|lookup|m?get|list|retrieve|describe|count|validate|preview|render|explain)(?:e?s)?$/
 
-/** Only a leading verb counts: `reset_time_estimate`, `shopping_list` and `reset/count` write. */
+/**
+ * Whether the operation may be a read, despite its method. Only a leading verb such as `list`
+ * suggests that: `reset_time_estimate`, `shopping_list` and `reset/count` are writes.
+ */
 export function mayOnlyRead({ method, path, summary, changes }: Operation): boolean {
   if (method !== 'POST') return ['QUERY', 'SEARCH', 'PROPFIND', 'REPORT'].includes(method)
   const pieces = path.replace(/\{[^}]*\}|\.(?:json|xml)$/g, '').split(/[/.:#]/)
@@ -123,7 +146,10 @@ export function isBulk({ path, takesList }: Operation): boolean {
   return takesList || wordsOf(path).some((word) => BULK.test(word))
 }
 
-/** Whether the segments after a collection may name something else than its members: `schedule`, but not `bulk-delete`. */
+/**
+ * Whether the segments after a collection may refer to something other than its members. `schedule`
+ * may, but `bulk-delete` does not.
+ */
 export function namesOtherThing(collection: readonly string[], after: readonly string[]): boolean {
   const own = nounsOf(...collection)
   return nounsOf(...after).some((noun) => !own.includes(noun) && !BULK.test(noun) && noun !== 'all')

@@ -1,4 +1,7 @@
-/** Reads YAML as leniently as libyaml does, because the tools that write and check descriptions use that. Pure. */
+/**
+ * Reads YAML as leniently as libyaml does, because the tools that write and check descriptions use
+ * that. Pure.
+ */
 import {
   CORE_SCHEMA,
   NOT_RESOLVED,
@@ -18,7 +21,10 @@ import {
 import { isMapping } from '../config/shape.ts'
 import { MAX_DEPTH } from './limits.ts'
 
-/** A repeated key replaces the earlier one, except that no path may lose its operations. */
+/**
+ * Adds a pair to a mapping. A repeated key replaces the earlier one. A repeated path or `paths` key
+ * is merged instead, so that its operations are not lost.
+ */
 const addPair: typeof mapTag.addPair = (mapping, key, value) => {
   const name = typeof key === 'string' ? key : ''
   const earlier = /^(?:\/|paths$)/.test(name) ? mapTag.get(mapping, name) : undefined
@@ -34,11 +40,14 @@ const addPair: typeof mapTag.addPair = (mapping, key, value) => {
 /** Unknown tags, such as CloudFormation's `!Sub`, are ignored. */
 const ANY_TAG = { matchByTagPrefix: true, identify: () => false }
 
-// Without `finalize`, a mapping may contain an alias of itself.
+// `finalize` is left out, so that a mapping may contain an alias of itself.
 const { create, has, keys, get, identify } = mapTag
 const MAPPING = { create, has, keys, get, identify, addPair }
 
-/** YAML 1.1 has more spellings, such as `!!bool yes` and `!!int 1_000`. They remain text. */
+/**
+ * Keeps explicitly tagged scalars as text if they use a spelling from YAML 1.1, such as
+ * `!!bool yes` and `!!int 1_000`.
+ */
 const SCALARS = [nullCoreTag, boolCoreTag, intCoreTag, floatCoreTag].map((tag) =>
   defineScalarTag<unknown>(tag.tagName, {
     ...tag,
@@ -64,7 +73,8 @@ export const YAML = {
 }
 
 /**
- * The documents, and the text that they were read from. It has the same lines as `text`.
+ * Returns the documents, and the text that they were parsed from. That text may have been repaired,
+ * but has the same line numbers as `text`.
  * @throws YAMLException
  */
 export function loadYaml(text: string): { text: string; documents: unknown[] } {
@@ -79,8 +89,10 @@ export function loadYaml(text: string): { text: string; documents: unknown[] } {
 }
 
 /**
- * libyaml ends an alias at a colon, and leaves `<<` to its user. With nothing to merge, that becomes an ordinary key.
- * This may also add a character to prose, on which no route depends.
+ * Repairs two kinds of keys that libyaml accepts. An alias that touches its colon gets a space,
+ * because libyaml ends an alias there. A `<<` with nothing to merge becomes an ordinary key,
+ * because libyaml leaves merging to its caller. This may also add a character to prose, on which no
+ * route depends.
  */
 function strictKeys(text: string): string {
   return text
@@ -93,8 +105,10 @@ const LINE_START =
   /( *)((?:[-?:] +)*)((?:[&!]\S* +){0,2}(?:"[^"\n]*"|'[^'\n]*'|[^\s"'[{#&!|>](?:[^\n#]|(?<=\S)#){0,1024}?) *:(?=\s|$))?[ \t]*(?:[&!]\S*[ \t]*)*/y
 
 /**
- * YAML 1.2 wants the later lines of `[…]`, `{…}` and quoted text to be indented more than their key, a space before
- * a comment, and quotes around the `-` in `[+, -]`. libyaml does not, so this adds them.
+ * Adds the indentation, spaces and quotes that YAML 1.2 requires and libyaml does not:
+ * - The later lines of `[…]`, `{…}` and quoted text must be indented more than their key.
+ * - A comment needs a space before it.
+ * - The `-` in `[+, -]` needs quotes.
  */
 function strictYaml(text: string): string {
   const pieces: string[] = []
@@ -114,7 +128,7 @@ function strictYaml(text: string): string {
       if ('"\'[{'.includes(first)) end = endOfFlowNode(text, at + start.length)
       else isInScalar = first !== '\n' && first !== '#' && owner >= 0
     }
-    // The parser reports the error.
+    // Leave an unclosed node as it is. The parser reports the error.
     if (end === undefined) return pieces.join('') + text.slice(at)
     const next = text.indexOf('\n', end) + 1 || text.length
     const wanted = Math.min(owner, MAX_INDENT) + 1
@@ -131,7 +145,7 @@ function strictYaml(text: string): string {
   return pieces.join('')
 }
 
-/** Bounds how much the text grows. */
+/** Caps the indentation that `strictYaml` adds, which bounds how much the text grows. */
 const MAX_INDENT = 100
 
 const FLOW_TOKEN =
