@@ -3,17 +3,19 @@ import { readRegularFile } from '../../base/regular-file.ts'
 import { findTlsFiles, invalidSecret, readSetting, readValue, type TlsFiles } from '../secret.ts'
 import { StoreError } from '../../core/store/store.ts'
 
-/** All files are paths. They are read whenever a connection is made. */
+/** The files that these settings refer to are read again for each connection. */
 export interface EtcdSettings {
   /** Such as `https://etcd-0:2379`. */
   readonly endpoints?: readonly string[]
   readonly prefix: string
   readonly username?: string
   readonly passwordFile?: string
-  /** A directory with one file for each value. Replaces `endpoints`, `username` and `passwordFile`. */
+  /**
+   * A directory with one file for each value. Replaces `endpoints`, `username` and `passwordFile`.
+   */
   readonly secret?: string
   readonly tls?: TlsFiles
-  /** A long session allows more time to connect. */
+  /** Extends the time limit for connecting, if it is longer than the default limit. */
   readonly sessionTtlMs?: number
 }
 
@@ -66,7 +68,10 @@ async function readTls({ ca, cert, key, serverName }: TlsFiles): Promise<Connect
   }
 }
 
-/** Node ignores an empty file. For `ca`, it would then trust all public authorities. */
+/**
+ * Rejects a file without PEM data. Node would ignore an empty `ca` file, and trust all public
+ * authorities.
+ */
 async function readPem(setting: string, path: string): Promise<string> {
   const text = await read(setting, path)
   if (text.includes('-----BEGIN ')) return text

@@ -2,14 +2,15 @@ import type { ClientHttp2Stream, IncomingHttpHeaders } from 'node:http2'
 import { unescape } from 'node:querystring'
 import { Code, ConnectError } from '@connectrpc/connect'
 
-/** A gRPC message follows a compression flag and its length. */
+/** The prefix of a gRPC message: one byte for the compression flag, and four for the length. */
 const PREFIX_BYTES = 5
 
 const CODES = Object.values(Code).filter((code) => typeof code === 'number')
 
 /**
- * Sends one gRPC message on a new stream, and returns the one in the response. The library's client costs
- * more CPU for each call than the rest of a small commit, so transactions go this way.
+ * Makes a unary gRPC call on a new stream, and returns the response message. Transactions use this
+ * function, because a call through the library's client costs more CPU than the rest of a small
+ * commit.
  */
 export async function call(
   stream: ClientHttp2Stream,

@@ -15,16 +15,18 @@ const PROGRESS_MS = 2_000
 const SILENCE_MS = 5_000
 
 /**
- * A member that is cut off from its peers sees no changes, but still answers progress requests. With this
- * metadata, it ends the watch after three election timeouts without a leader, and refuses new ones.
+ * gRPC metadata that makes a member end the watch, and refuse new ones, after three election
+ * timeouts without a leader. A member that is cut off from its peers sees no changes, but still
+ * answers progress requests.
  */
 const NEEDS_LEADER = { hasleader: 'true' }
 
 const CLOSED = 'the store is closed'
 
 /**
- * Uses one member of an etcd cluster at a time. After any failure, it connects to the next member and logs in
- * again. A member that hangs would also block the next request, and one that has restarted has lost its logins.
+ * Uses one member of an etcd cluster at a time. After any failure, it connects to the next member
+ * and logs in again. A member that hangs would also block the next request, and one that has
+ * restarted has lost its logins.
  */
 export class EtcdConnection {
   readonly #settings: EtcdSettings
@@ -34,7 +36,10 @@ export class EtcdConnection {
   /** The endpoint of the last link. */
   #previous: string | undefined
   readonly #connectMs: number
-  /** How long the next link is expected to take. 0 while etcd is unreachable, so that requests fail early. */
+  /**
+   * How long the next connect is expected to take. 0 while etcd is unreachable, so that requests
+   * fail early.
+   */
   #expectedMs: number
   #isClosed = false
 
@@ -45,11 +50,12 @@ export class EtcdConnection {
   }
 
   /**
-   * Waits `timeoutMs` longer than expected for a link, and again for the response. If both shared
-   * one limit, a slow connect would fail the request, and that would discard the new link.
+   * Sends a transaction. Waits for a link for the expected connect time plus `timeoutMs`, and then
+   * gives the request its own `timeoutMs`. If both shared one limit, a slow connect would fail the
+   * request, and that would discard the new link.
    *
-   * Rejects with a `StoreError`. The outcome of the transaction is then unknown, unless the error is a
-   * `LoggedOutError`.
+   * Rejects with a `StoreError`. The outcome of the transaction is then unknown, unless the error
+   * is a `LoggedOutError`.
    */
   async txn(request: Txn, timeoutMs: number): Promise<TxnResponse> {
     const link = await this.#connected(timeoutMs)
@@ -63,9 +69,9 @@ export class EtcdConnection {
   }
 
   /**
-   * Watches the keys from `key` up to `rangeEnd`. Calls `onEvents` with an empty list when the watch begins,
-   * and then with each batch of changes. Rejects with a `StoreError` when the watch ends. Changes between two
-   * watches are missed.
+   * Watches the keys from `key` up to `rangeEnd`. Calls `onEvents` with an empty list when the
+   * watch begins, and then with each batch of changes. Rejects with a `StoreError` when the watch
+   * ends. Changes between two watches are missed.
    */
   async watch(
     key: Uint8Array,

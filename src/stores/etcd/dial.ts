@@ -3,9 +3,12 @@ import { explain } from './errors.ts'
 import { Link } from './link.ts'
 import { StoreError } from '../../core/store/store.ts'
 
-/** How long an attempt runs before one to the next member starts. */
+/** How long to wait for an attempt before also trying the next member. */
 const NEXT_MEMBER_MS = 500
-/** The same once all members were tried. A login that was sent during an election may get no response. */
+/**
+ * The delay between attempts once every member has been tried. Attempts are repeated, because a
+ * login that was sent during an election may get no response.
+ */
 const REPEAT_MS = 1_000
 
 export const CONNECT_TIMEOUT = 'etcd did not accept a connection in time'

@@ -1,7 +1,7 @@
 import { Code, ConnectError } from '@connectrpc/connect'
 import { StoreError } from '../../core/store/store.ts'
 
-/** Nothing was done, because the login is no longer valid. The next connection has a new one. */
+/** The request had no effect, because its login is not valid. The next connection logs in again. */
 export class LoggedOutError extends StoreError {}
 
 /** etcd returns these errors before it executes anything. A new login fixes them. */

@@ -81,18 +81,20 @@ export type { EtcdSettings }
 /**
  * A store in etcd 3.4 or later. `records.ts` describes the keys.
  *
- * A commit is one etcd transaction. It compares the session's commit number, so a delayed commit has no effect.
- * etcd can compare and write, but cannot compute. Therefore:
+ * A commit is one etcd transaction. It compares the session's commit number, so a delayed commit
+ * has no effect. etcd can compare and write, but cannot compute. Therefore:
  * - A raise is a nested transaction, with branches for a token below, at and above the mark.
- * - A lease's next token is computed here, from a mark that was read earlier. The raise checks that the mark is
- *   unchanged, and is retried otherwise.
+ * - A lease's next token is computed here, from a mark that was read earlier. The raise checks that
+ *   the mark is unchanged, and is retried otherwise.
  * - The state and the leader seldom change. They are cached from the last response, and compared.
  *
- * etcd limits the size of a transaction. So a large commit is split into parts, as is one that names a scope
- * twice. Each part is numbered between this commit and the next. If a later part fails, the commit may be
- * partly applied. That is no worse than a commit without a response, because scopes are independent.
+ * etcd limits the size of a transaction. So a large commit is split into parts, as is one that
+ * refers to a scope twice. Each part is numbered between this commit and the next. If a later part
+ * fails, the commit may be partly applied. That is no worse than a commit without a response,
+ * because scopes are independent.
  *
- * etcd's own leases are not used, because a deposed etcd leader may continue to renew and revoke them.
+ * etcd's own leases are not used, because a deposed etcd leader may continue to renew and revoke
+ * them.
  */
 export function openEtcd(settings: EtcdSettings, events: StoreEvents): SharedStore {
   return new EtcdStore(settings, events)
@@ -107,7 +109,7 @@ const MAX_TRIES = 5
 
 const BUSY = 'too many conflicts with concurrent changes to the same records'
 
-/** The operations of a part, in their order. Only the first commit to a store has the last two. */
+/** The operations of a part, in their order. Only a store's first commit includes the last two. */
 const SUCCESS = [
   'putSession',
   'writes',
@@ -142,9 +144,12 @@ interface Done {
 
 /** Values cached from the last response. Each part checks that they are still current. */
 interface View {
-  /** Never halted. */
+  /** `halted` is never set here, because a halted state is not cached. */
   readonly state: State
-  /** The state as it is stored. Its revision would not do: after a loss, etcd reuses revisions. */
+  /**
+   * The stored text of the state, which commits compare. They cannot compare its revision, because
+   * etcd reuses revisions after a loss of data.
+   */
   readonly stateValue: string | undefined
   readonly leader: string | undefined
   readonly leaderRevision: bigint
@@ -167,10 +172,10 @@ class EtcdStore implements SharedStore {
   #view: View = { state: {}, stateValue: undefined, leader: undefined, leaderRevision: 0n }
   /** All sessions in the last response. */
   #living: readonly string[] = []
-  /** The metadata of all sessions. A commit returns it only if it has changed. */
+  /** The cached metadata of all sessions. etcd sends it again only if it has changed. */
   #about = { revision: 0n, bySession: new Map<string, string>() }
   readonly #wanted: Wanted
-  /** By our session: the scopes in which it may be present. */
+  /** For each of our sessions, the scopes in which it may be present. */
   readonly #present = new Map<string, Set<string>>()
 
   constructor(settings: EtcdSettings, events: StoreEvents) {
@@ -296,7 +301,7 @@ class EtcdStore implements SharedStore {
   /** Commits one part. Retries only if the attempt certainly had no effect. */
   async #commitPart(part: Part): Promise<Done | RefusedCommit> {
     const scopes = part.steps.flatMap((step) => (step.kind === 'raise' ? step.scope : []))
-    // The watch may report a release before the response arrives.
+    // Register the scopes first, because the watch may report a release before the response.
     for (const scope of scopes) this.#wanted.waiting.add(scope)
     for (let tries = 1; ; tries++) {
       try {
@@ -378,7 +383,8 @@ class EtcdStore implements SharedStore {
         ...(steps.some(needsLeader) ? [unchanged(keys.leader, leaderRevision)] : []),
       ],
       success: inOrder(SUCCESS, {
-        // This put is at the top level, because etcd's quota check ignores writes in nested transactions.
+        // This put is at the top level, because etcd's quota check ignores writes in nested
+        // transactions.
         putSession: ends ? putEvicted(keys, session) : put(me, stamp),
         writes: txn([], writes),
         raises: txn([], raiseOps),
@@ -480,7 +486,10 @@ class EtcdStore implements SharedStore {
     return { committed: { wanted, sessions, leader: hasLeader ? leader : undefined }, outcome }
   }
 
-  /** Keeps what the next part assumes: the state, the leader, the sessions and their metadata. */
+  /**
+   * Caches the values that the next part relies on: the state, the leader, the sessions and their
+   * metadata.
+   */
   #updateCache(
     replies: Replies<typeof SUCCESS>,
     revision: bigint,
@@ -512,14 +521,17 @@ class EtcdStore implements SharedStore {
     }
   }
 
-  /** Deletes what ended sessions have left. Only a session's last commit waits for that. */
+  /** Deletes the keys of ended sessions. Only a session's last commit waits for the deletion. */
   async #cleanUp({ session, opens, steps }: Part): Promise<void> {
     if (opens) void this.#maintain(true)
     else if (steps.some(({ kind }) => kind === 'evict')) void this.#maintain(false)
     else if (steps.some(({ kind }) => kind === 'end')) await this.#sweepOwn(session)
   }
 
-  /** Handles a failed comparison. Returns the reason for a refusal, or undefined if the view was only outdated. */
+  /**
+   * Handles a failed comparison. Returns the reason for a refusal, or undefined if the view was
+   * only outdated.
+   */
   #handleConflict(
     { opens, since, stamp }: Part,
     { responses }: TxnResponse,
@@ -543,7 +555,9 @@ class EtcdStore implements SharedStore {
     return undefined
   }
 
-  /** Notifies sessions that a newer owner waits for them. If this fails, the next raise repeats it. */
+  /**
+   * Notifies sessions that a newer owner waits for them. If this fails, the next raise repeats it.
+   */
   async #notify(notifications: readonly Op[]): Promise<void> {
     try {
       await this.#commits.txn({ success: inGroups(notifications) }, COMMIT_MS)
@@ -552,7 +566,10 @@ class EtcdStore implements SharedStore {
     }
   }
 
-  /** If this fails, the next session that opens sweeps all presences. */
+  /**
+   * Deletes the keys of a session that has just ended. If this fails, the next session that opens
+   * sweeps all presences.
+   */
   async #sweepOwn(session: string): Promise<void> {
     const scopes = this.#present.get(session)
     this.#forget(session)

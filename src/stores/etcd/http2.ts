@@ -14,12 +14,15 @@ type SessionManager = NonNullable<GrpcTransportOptions['sessionManager']>
  * One HTTP/2 connection for the gRPC transport. It never reconnects.
  *
  * The library's own session manager removes its error listener while an error may still be due, and
- * a GOAWAY then ends the process (https://github.com/connectrpc/connect-es/issues/1768). Here, error
- * listeners are never removed.
+ * a GOAWAY then ends the process (https://github.com/connectrpc/connect-es/issues/1768). Here,
+ * error listeners are never removed.
  */
 export class Http2Connection implements SessionManager {
   readonly authority: string
-  /** Resolves when the server has sent its settings. The kernel accepts TCP for a server that hangs. */
+  /**
+   * Resolves when the server has sent its settings. A TCP connection proves nothing, because the
+   * kernel accepts it even if the server hangs.
+   */
   readonly ready: Promise<void>
   readonly #session: ClientHttp2Session
   readonly #socket: net.Socket
@@ -42,7 +45,7 @@ export class Http2Connection implements SessionManager {
     })
   }
 
-  /** Whether it takes new requests. False after a GOAWAY. */
+  /** Whether the connection accepts new requests. False after a GOAWAY. */
   get isOpen(): boolean {
     return !this.#session.closed && !this.#session.destroyed
   }
@@ -56,13 +59,14 @@ export class Http2Connection implements SessionManager {
   }
 
   notifyResponseByteRead(): void {
-    // The transport calls this for keepalive pings. Time limits on all requests take their place.
+    // The transport calls this to schedule keepalive pings. Request timeouts replace those pings.
   }
 
   /** Fails all open requests. */
   close(): void {
-    // The caller may run inside the callback for a stream that the server has reset. If another stream
-    // is destroyed there, Node 20 loops in nghttp2 until it runs out of memory.
+    // Close later, because the caller may run inside the callback for a stream that the server has
+    // reset. If another stream is destroyed there, Node 20 loops in nghttp2 until it runs out of
+    // memory.
     setImmediate(() => {
       this.#session.destroy(this.#closedError())
       // The session only ends its socket, which stays open for as long as the server hangs.

@@ -25,12 +25,12 @@ const ROUND_TRIPS = 4
 export class Link {
   readonly endpoint: string
   readonly watch: Client<typeof Watch>
-  /** Resolves when the member serves requests. It has no time limit: `close` ends the wait. */
+  /** Resolves when the member serves requests. There is no time limit: `close` ends the wait. */
   readonly ready: Promise<void>
   readonly #kv: Client<typeof KV>
   readonly #connection: Http2Connection
   #token = ''
-  /** The fastest exchange so far, so that a member that slows down gains no time by it. */
+  /** The shortest round trip so far, so that time limits do not grow when a member slows down. */
   #roundTripMs = 0
 
   /** The user must be allowed to read the key `prefix`. */
@@ -56,7 +56,7 @@ export class Link {
     return this.#connection.isOpen
   }
 
-  /** `timeoutMs` is the time that etcd has. The network's latency is added. */
+  /** `timeoutMs` limits etcd's processing time. An allowance for network latency is added. */
   async txn(request: Txn, timeoutMs: number): Promise<TxnResponse> {
     const start = performance.now()
     // The header takes whole numbers only.
@@ -88,8 +88,8 @@ export class Link {
     // The handshakes take at least two round trips.
     this.#roundTripMs = (performance.now() - start) / 2
     this.#token = await logIn(auth, access)
-    // A member that is partitioned from its cluster still accepts connections, and must not win against a
-    // slower one that works. Like a login, a read needs a quorum.
+    // Check that the member has a quorum, which a read needs just as a login does. A partitioned
+    // member still accepts connections, and must not win against a slower one that works.
     if (this.#token === '' && access.endpoints.length > 1) {
       await this.#kv.txn({ success: [get(prefix)] })
     }

@@ -33,10 +33,16 @@ import { sweep } from './upkeep.ts'
 
 const MAX_TRIES = 5
 
-/** A prune names its scope 11 times, and etcd limits a request to 1.5 MiB. */
+/**
+ * The limit on the total size of the scopes in one request. A prune repeats each scope 11 times,
+ * and etcd limits a request to 1.5 MiB.
+ */
 const MAX_SCOPE_BYTES = 100_000
 
-/** The issue floor is part of the state, whose revision every commit compares. So no commit uses an outdated one. */
+/**
+ * The issue floor is stored in the key `state`, whose value every commit compares. So no commit
+ * uses an outdated issue floor.
+ */
 export class EtcdMaintenance implements Maintenance {
   readonly #send: Send
   readonly #keys: Keys
@@ -53,7 +59,7 @@ export class EtcdMaintenance implements Maintenance {
 
   async *scan(prefix: string): AsyncGenerator<StoredMark[]> {
     const { marks, raisers, setters, leases } = this.#keys
-    // Presences that an ended session has left would keep their marks.
+    // Delete the presences of ended sessions first, or their marks would count as in use.
     await sweep(this.#send, this.#keys).catch(ignoreStoreError)
     const folders = [raisers, setters, leases]
     for await (const page of scanKeys(this.#send, marks + prefix)) {
@@ -134,7 +140,7 @@ export class EtcdMaintenance implements Maintenance {
       ],
       failure: [get(keys.marks + scope)],
     })
-    // A request whose response was lost is sent again.
+    // If a response was lost and the request retried, the first try may have lowered the mark.
     return succeeded || found(responses[0]).some(({ value }) => text(value) === lowered)
   }
 
@@ -165,7 +171,7 @@ function wasUnused(response: Parameters<typeof inner>[0]): boolean {
   return succeeded && !inner(responses[0]).succeeded
 }
 
-/** Splits a batch of very long scopes. */
+/** Splits a batch until each part fits in `MAX_SCOPE_BYTES`, or is a single mark. */
 function partsOf(marks: readonly ScopeMark[]): (readonly ScopeMark[])[] {
   const size = marks.reduce((sum, { scope }) => sum + Buffer.byteLength(scope), 0)
   if (size <= MAX_SCOPE_BYTES || marks.length === 1) return [marks]

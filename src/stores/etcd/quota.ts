@@ -1,4 +1,6 @@
-/** Reads how much of its space quota etcd has used. Before 3.6, only its metrics have the quota. */
+/**
+ * Reads how much of its space quota etcd has used. Before 3.6, only its metrics report the quota.
+ */
 import http from 'node:http'
 import https from 'node:https'
 import type { ConnectionOptions } from 'node:tls'
@@ -8,9 +10,12 @@ import { readAccess, type EtcdSettings } from './access.ts'
 const TIMEOUT_MS = 2_000
 const MAX_LENGTH = 4_000_000
 
-/** Returns the fullest member, because its alarm stops all of them. Undefined if no member tells. */
+/**
+ * Returns the usage of the fullest member, because that member's alarm stops writes on all members.
+ * Returns undefined if no member reports its usage.
+ */
 export async function readUsage(settings: EtcdSettings): Promise<Usage | undefined> {
-  // Commits report unusable settings.
+  // Ignore unusable settings here, because commits report them.
   const access = await readAccess(settings).catch(ignoreStoreError)
   if (access === undefined) return undefined
   const { endpoints, tls } = access

@@ -41,7 +41,10 @@ import {
 /** A raise as an operation of a transaction. */
 export interface RaiseOp {
   readonly op: Op
-  /** Returns undefined if the raise had no effect, because the mark or lease changed after it was read. */
+  /**
+   * Returns undefined if the raise had no effect, because the mark or lease changed after it was
+   * read.
+   */
   read(response: TxnResponse): RaiseResponse | undefined
 }
 
@@ -52,13 +55,13 @@ export interface RaiseResponse extends Omit<Raised, 'older'> {
   readonly notified: readonly string[]
 }
 
-/** What became of the raises of one transaction. */
+/** The results of the raises in one transaction. */
 export interface RaisesOutcome {
   readonly raised: ReadonlyMap<Raise, Raised>
   readonly blockers: ReadonlyMap<string, readonly string[]>
   /** Raises to retry, because the mark changed after it was read. */
   readonly again: readonly RaiseStep[]
-  /** The operations that notify the blockers which the transaction has not notified. */
+  /** Operations for a second transaction, which notify the blockers that the first did not. */
   readonly notifications: readonly Op[]
 }
 
@@ -85,7 +88,8 @@ export function buildRaise(step: RaiseStep, token: Token, context: RaiseContext)
   if (!rises) context = { ...context, others: [] }
   const isPresent = present(step, token, context, rises)
   const isNot = [get(mark), ...deletePresenceIfAsked(step, context)]
-  // A comparison is false if there is no mark. So only the first form can create one.
+  // Any comparison with a missing mark is false. So only the first form below, which raises in its
+  // failure branch, can create a mark.
   const creates = rises && !mayBePruned(token, context)
   return {
     op: creates
@@ -102,7 +106,10 @@ export function buildRaise(step: RaiseStep, token: Token, context: RaiseContext)
   }
 }
 
-/** Issues the scope's next token, or the same token again for the same lease id. Only for the leader. */
+/**
+ * Issues the scope's next token, or the same token again for the same lease id. Only for the
+ * leader.
+ */
 export function buildIssue(
   step: RaiseStep,
   terms: LeaseTerms,
@@ -207,13 +214,16 @@ function want(keys: Keys, scope: string, session: string, mark: Text): Op {
   )
 }
 
-/** Like `want`, in a later transaction. The key may hold a higher mark by then, which is kept. */
+/** Like `want`, for a later transaction. Keeps a higher mark that the key may hold by then. */
 function wantLater(keys: Keys, scope: string, session: string, mark: Token): Op {
   const notified = keys.wantedOf(session) + scope
   return txn([isAbove(notified, digits(mark))], [], [want(keys, scope, session, digits(mark))])
 }
 
-/** Reads the responses to `raises`. Only the presences of `sessions` count, because all others are evicted. */
+/**
+ * Reads the responses to `raises`. Only the presences of `sessions` count, because all others are
+ * evicted.
+ */
 export function readRaises(
   keys: Keys,
   raises: ReadonlyMap<RaiseStep, RaiseOp>,

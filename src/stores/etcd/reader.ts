@@ -7,7 +7,7 @@ import { stateOf } from './state.ts'
 import { bytes, endOf, found, get, inGroups, range, rowsBelow, text, ungrouped } from './txn.ts'
 
 const PAGE = 1_000
-/** How many keys one request reads singly. */
+/** The maximum number of single-key reads in one request. */
 const MAX_READS = 500
 
 /** Reads marks and leases outside of commits. `Store` describes each method. */
@@ -39,7 +39,8 @@ export class EtcdReader {
 
   async list(prefix: string, after: string | undefined, limit: number): Promise<MarkRow[]> {
     const { marks, setters, raisers } = this.#keys
-    // Every raiser has a mark, so a page of raisers covers at least the scopes of a page of marks.
+    // A scope with a raiser also has a mark, so a page of raisers covers at least the scopes of a
+    // page of marks.
     const { rows, others, floor } = await this.#page(marks, prefix, after, limit, [
       setters,
       raisers,
@@ -59,7 +60,8 @@ export class EtcdReader {
     const size = Math.max(limit, PAGE)
     for (let last = after; leases.length < limit;) {
       const { rows, floor, revision } = await this.#page(this.#keys.leases, '', last, size)
-      // Read the marks at the revision of the leases. Otherwise a lease issued in between would be missed.
+      // Read the marks at the revision of the leases. Otherwise a lease issued in between would be
+      // missed.
       const marks = await this.#getEach(
         rows.map(([scope]) => this.#keys.marks + scope),
         revision,
@@ -97,8 +99,8 @@ export class EtcdReader {
   }
 
   /**
-   * Reads a page of rows whose names begin with `prefix` and sort after `after`. `others` is the same range of
-   * each folder in `more`.
+   * Reads a page of rows whose names begin with `prefix` and sort after `after`. `others` is the
+   * same range of each folder in `more`.
    */
   async #page(
     folder: string,

@@ -4,29 +4,32 @@ import { StoreError, type LeaseRow, type MarkRow } from '../../core/store/store.
 import { isAbove, isBelow, put, type Comparison, type Op } from './txn.ts'
 
 /**
- * Keys and values in etcd. Numbers and tokens are written as 32 hex digits, so that byte order equals numeric
- * order. Other text may follow them.
+ * Keys and values in etcd. Numbers and tokens are written as 32 hex digits, so that byte order
+ * equals numeric order. Other text may follow them.
  *
- * | key below the prefix       | value |
- * |----------------------------|-------|
- * | `marks/SCOPE`              | the token, and the time of the raise |
- * | `spent/SCOPE`              | who has spent the mark |
- * | `raisers/SCOPE`            | the token of the last lease, and who got it; earlier releases store any raiser here |
- * | `setters/SCOPE`            | a token, and who has raised the mark to it without a lease |
- * | `imported/SCOPE`           | the token of a migrated lease, and the key that sealed it |
- * | `leases/SCOPE`             | the token, and the lease as JSON |
- * | `presences/N/SCOPE/SESSION`| the oldest token that may be in flight |
- * | `wanted/N/SESSION/SCOPE`   | the mark; a newer owner waits for this session's older writes |
- * | `sessions/SESSION`         | the number of the last commit, and its part |
- * | `about/SESSION`            | the session's metadata |
- * | `buried/SESSION`           | the time of the eviction |
- * | `swept/SESSION`            | empty; the presences of this evicted session are deleted |
- * | `master`                   | the leader: the session that may change leases |
- * | `state`                    | the version of this layout, whether commits are refused, and the floors (state.ts) |
- * | `sealing`                  | the key that seals tokens |
- * | `dated`                    | a timestamp, to detect that etcd is never compacted |
+ * | key below the prefix        | value                                                         |
+ * |-----------------------------|---------------------------------------------------------------|
+ * | `marks/SCOPE`               | the token, and the time of the raise                          |
+ * | `spent/SCOPE`               | the id under which the mark was spent                         |
+ * | `raisers/SCOPE`             | the token of the last lease, and who got it                   |
+ * | `setters/SCOPE`             | a token, and who raised the mark to it without a lease        |
+ * | `imported/SCOPE`            | the token of a migrated lease, and the key that sealed it     |
+ * | `leases/SCOPE`              | the token, and the lease as JSON                              |
+ * | `presences/N/SCOPE/SESSION` | the oldest token that may be in flight                        |
+ * | `wanted/N/SESSION/SCOPE`    | the mark; a newer owner waits for this session's older writes |
+ * | `sessions/SESSION`          | the number of the last commit, and the index of its part      |
+ * | `about/SESSION`             | the session's metadata                                        |
+ * | `buried/SESSION`            | the time of the eviction                                      |
+ * | `swept/SESSION`             | empty; the presences of this evicted session are deleted      |
+ * | `master`                    | the leader: the session that may change leases                |
+ * | `state`                     | this layout's version, the halt, and the floors (state.ts)    |
+ * | `sealing`                   | the key that seals tokens                                     |
+ * | `dated`                     | a timestamp, to detect that etcd is never compacted           |
  *
- * N is the length of the name that follows. It separates the keys of `/jobs/1` from those of `/jobs/1/2`.
+ * Earlier releases store any raiser in `raisers/`, with or without a lease.
+ *
+ * N is the length of the name that follows. It separates the keys of `/jobs/1` from those of
+ * `/jobs/1/2`.
  */
 export class Keys {
   readonly marks: string
@@ -125,7 +128,7 @@ export function writeRaiser(token: Token, by: string): string {
   return `${digits(token)} ${by}`
 }
 
-/** Ignores those of `raisers` that belong to an earlier mark. */
+/** Parses a mark and applies the floor. Ignores entries of `raisers` that are for another token. */
 export function readMark(
   scope: string,
   value: string,
@@ -139,7 +142,7 @@ export function readMark(
   return { scope, mark, raisedAt, raisedBy: raiser?.slice(DIGITS + 1) }
 }
 
-/** The effective mark. */
+/** The effective mark: the higher of the stored mark and the floor. */
 export function atLeast(mark: Token, floor: Token | undefined): Token {
   return floor !== undefined && floor > mark ? floor : mark
 }

@@ -67,7 +67,7 @@ export class EtcdRecovery {
     throw new StoreError(BUSY)
   }
 
-  /** The next session that opens sweeps the presences of the evicted ones. */
+  /** Leaves the presences of the evicted sessions. The next session that opens sweeps them. */
   async resume(generation: bigint, silent: readonly StoredSession[]): Promise<boolean> {
     const keys = this.#keys
     const key = randomBytes(KEY_BYTES)
@@ -85,7 +85,7 @@ export class EtcdRecovery {
         ],
         failure: [get(keys.sealing)],
       })
-      // A request whose response was lost is sent again.
+      // If a response was lost and the request retried, the first try may have stored our key.
       if (succeeded || found(responses[0]).some(({ value }) => key.equals(value))) return true
     }
     throw new StoreError(BUSY)

@@ -6,9 +6,9 @@ import { endOf, found, range } from './txn.ts'
 /**
  * Yields all keys that begin with `prefix`, in pages.
  *
- * etcd walks its index to the end of a range, whatever the limit, and writes wait meanwhile. So each request
- * covers only the keys that share their first `depth` bytes with the cursor. The range widens until the page
- * is full.
+ * etcd walks its index to the end of a range, whatever the limit, and writes wait meanwhile. So
+ * each request covers only the keys that share their first `depth` bytes with the cursor. The range
+ * widens until the page is full.
  */
 export async function* scanKeys(send: Send, prefix: string): AsyncGenerator<KeyValue[]> {
   const minDepth = Buffer.byteLength(prefix)

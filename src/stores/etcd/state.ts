@@ -1,8 +1,9 @@
 /**
- * The key `state`, which also has the version of the layout. Every commit compares its value, so a new
- * version stops running replicas too.
+ * Reads and writes the key `state`: the halt, the floors and the version of the layout. Every
+ * commit compares its value, so a new version stops running replicas too.
  *
- * Version 1: `{version, halted, floor}`. A store without the key, or without `version` in it, has this version.
+ * Version 1: `{version, halted, floor}`. A store without the key, or without `version` in it, is of
+ * version 1.
  * Version 2, from the first prune on: `{version, halted, floors: {marks, issue}}`.
  */
 import * as z from 'zod'
@@ -16,8 +17,9 @@ const FIRST_VERSION = 1
 const PRUNED_VERSION = 2
 
 /**
- * The `floor` of version 2. A release that knows no versions ignores new properties, and its `store resume` would
- * undo a halt. But it exits if `floor` is not a number, and prints the first 32 characters.
+ * The value of `floor` in version 2, which stops releases that do not check the version. Such a
+ * release ignores new properties, and its `store resume` would undo a halt. But it exits if `floor`
+ * is not a number, and prints the first 32 characters of the value.
  */
 const NOT_A_NUMBER = ' (pruned: run a newer version)'
 

@@ -1,20 +1,26 @@
 import type { Token } from '../../base/token.ts'
 import type { Commit, LeaseRow, Raise } from '../../core/store/store.ts'
 
-/** The limit on a part's raises, and on its other steps. Nested operations need the rest of etcd's 128. */
+/**
+ * A part may contain this many raises, and as many other steps. etcd allows 128 operations, and
+ * nested operations need the remainder.
+ */
 export const MAX_STEPS = 100
 /** etcd limits a request to 1.5 MiB. */
 const MAX_BYTES = 1_000_000
 /**
- * A raise notifies at most this many sessions in its own transaction. The rest are notified afterwards. Each
- * adds 250 bytes to every raise, and etcd keeps its last 100,000 transactions in memory.
+ * A raise notifies at most this many sessions in its own transaction. The rest are notified
+ * afterwards. Each session adds 250 bytes to every raise, and etcd keeps its last 100,000
+ * transactions in memory.
  */
 export const MAX_NOTIFIED = 4
 
 /** One change of a commit. */
 export type Step =
   | { readonly kind: 'evict'; readonly session: string; readonly number: bigint }
-  /** Becomes the leader if there is none, or if the leader still has the commit number in `over`. */
+  /**
+   * Becomes the leader if there is none, or if the leader still has the commit number in `over`.
+   */
   | { readonly kind: 'lead'; readonly over: Commit['evicts'] }
   | { readonly kind: 'deletePresence'; readonly scope: string }
   | RaiseStep
@@ -88,7 +94,10 @@ export function takePart(steps: Step[]): Step[] {
   return steps.splice(0, end === -1 ? steps.length : end)
 }
 
-/** An upper bound in bytes. A raise names its scope up to 16 times, and twice for each session it notifies. */
+/**
+ * An upper bound on the size of a step, in bytes. A raise repeats its scope up to 16 times, and
+ * twice more for each session that it notifies.
+ */
 function sizeOf(step: Step): number {
   const scope = 'scope' in step ? Buffer.byteLength(step.scope) : 0
   if (step.kind !== 'raise') return 4 * (scope + 150)

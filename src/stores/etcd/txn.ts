@@ -11,11 +11,11 @@ import {
 import { StoreError } from '../../core/store/store.ts'
 
 /**
- * Builders for etcd transactions. etcd evaluates all comparisons first, including those of nested transactions.
- * Then the operations run in order, and each sees the earlier writes.
+ * Builders for etcd transactions. etcd evaluates all comparisons first, including those of nested
+ * transactions. Then the operations run in order, and each sees the earlier writes.
  *
- * Limits: a transaction has at most 128 comparisons and 128 operations. A nested transaction gets only what its
- * parent leaves of that limit. No two operations may write the same key.
+ * Limits: a transaction has at most 128 comparisons and 128 operations. A nested transaction gets
+ * only what its parent leaves of that limit. No two operations may write the same key.
  */
 export type Op = MessageInitShape<typeof RequestOpSchema>
 export type Comparison = MessageInitShape<typeof CompareSchema>
@@ -63,7 +63,10 @@ export function txn(compare: Comparison[], success: Op[], failure: Op[] = []): O
   return { request: { case: 'requestTxn', value: { compare, success, failure } } }
 }
 
-/** Lists named operations, so that `byName` can find their responses. Only the last ones may be undefined. */
+/**
+ * Lists named operations, so that `byName` can find their responses. Only the last ones may be
+ * undefined.
+ */
 export function inOrder<Name extends string>(
   names: readonly Name[],
   ops: Record<NoInfer<Name>, Op | undefined>,
@@ -83,7 +86,7 @@ export function byName<Names extends readonly string[]>(
   return Object.fromEntries(names.map((name, i) => [name, responses[i]])) as Replies<Names>
 }
 
-/** Up to 2,000 operations, in transactions of 100. */
+/** Packs up to 2,000 operations into nested transactions of 100 each. */
 export function inGroups(ops: readonly Op[]): Op[] {
   const groups: Op[] = []
   for (let i = 0; i < ops.length; i += 100) groups.push(txn([], ops.slice(i, i + 100)))
@@ -101,7 +104,10 @@ export function unchanged(key: Text, revision: bigint): Comparison {
   return { key: bytes(key), target: Of.MOD, result: Is.EQUAL, targetUnion }
 }
 
-/** Checks that no key in `folder` was modified after `revision`. With 0, that the folder is empty. */
+/**
+ * Checks that no key in `folder` was modified after `revision`. With 0, checks that the folder is
+ * empty.
+ */
 export function noneSince(folder: string, revision: bigint): Comparison {
   return { ...unchanged(folder, revision + 1n), result: Is.LESS, rangeEnd: endOf(folder) }
 }
@@ -157,7 +163,10 @@ export function text(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString()
 }
 
-/** The first key after all keys with `prefix`. UTF-8 has no byte 0xFF, so the increment never carries. */
+/**
+ * The first key after all keys with `prefix`. UTF-8 has no byte 0xFF, so the increment never
+ * carries.
+ */
 export function endOf(prefix: Text): Uint8Array {
   const end = Buffer.from(prefix)
   end.writeUInt8(end.readUInt8(end.length - 1) + 1, end.length - 1)

@@ -20,13 +20,13 @@ import {
 const DAY_MS = 86_400_000
 /** etcd visits the rest of a range for each page, so pages are large. */
 const PAGE = 5_000
-/** With the longest scopes, this many keys stay below etcd's limit on a request. */
+/** Writes per request. Even with the longest scopes, this many stay below etcd's size limit. */
 const WRITES = 500
 
 /**
- * Deletes obsolete keys: the presences and notifications of ended sessions, and eviction records that are older
- * than 30 days. Presences are ordered by scope, so it must read them all. It does that only if a session has
- * ended that is not swept yet.
+ * Deletes obsolete keys: the presences and notifications of ended sessions, and eviction records
+ * that are older than 30 days. Presences are ordered by scope, so finding a session's presences
+ * means reading them all. That happens only if an ended session is not yet swept.
  */
 export async function sweep(send: Send, keys: Keys): Promise<void> {
   const { responses } = await send({ success: [getAll(keys.evicted), getAll(keys.swept)] })
@@ -51,7 +51,10 @@ export async function sweep(send: Send, keys: Keys): Promise<void> {
   )
 }
 
-/** Deletes the keys of a session that has just ended. `scopes` must include all in which it was present. */
+/**
+ * Deletes the keys of a session that has just ended. `scopes` must include every scope in which it
+ * was present.
+ */
 export async function sweepOwn(
   send: Send,
   keys: Keys,
@@ -72,7 +75,7 @@ async function sweepFolder(
   sessionOf: (name: string) => string,
 ): Promise<void> {
   for (let from = folder; ;) {
-    // A session opens before its presences exist, and never reopens.
+    // A key without a session is obsolete: a session opens before it has keys, and never reopens.
     const page = range(bytes(from), endOf(folder), { limit: BigInt(PAGE), keysOnly: true })
     const { responses } = await send({ success: [page, getAll(keys.sessions)] })
     const names = rowsBelow(folder, responses[0]).map(([name]) => name)
@@ -93,11 +96,11 @@ async function write(send: Send, ops: readonly Op[]): Promise<void> {
 }
 
 /**
- * Whether etcd still has revisions that are older than a day. It keeps every revision until it is compacted,
- * and auto-compaction is off by default.
+ * Whether etcd still has revisions that are older than a day. It keeps every revision until it is
+ * compacted, and auto-compaction is off by default.
  *
- * One key holds the time of its last write, and is written at most once a day. If its old value is still
- * readable, so are all later revisions.
+ * The key `dated` holds the time of its last write, and is written at most once a day. If its old
+ * value is still readable, so are all later revisions.
  */
 export async function isHistoryKept(send: Send, keys: Keys): Promise<boolean> {
   const now = Date.now()
@@ -118,7 +121,7 @@ export async function isHistoryKept(send: Send, keys: Keys): Promise<boolean> {
     const old = last.isOld ? last : await at(last.revision - 1n)
     return old?.isOld === true && (await at(old.revision)) !== undefined
   } catch {
-    // It has been compacted.
+    // The revision has been compacted.
     return false
   }
 }

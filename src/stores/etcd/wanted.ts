@@ -18,12 +18,15 @@ import {
 } from './txn.ts'
 
 const WATCH_AGAIN_MS = 200
-/** A range with at most this many deleted keys costs less than the rest of a commit. */
+/** With at most this many deleted keys, a range read costs less than the rest of a commit. */
 const MAX_DELETED = 100
-/** How many keys one commit reads singly. The others have their turn in the next commits. */
+/** The maximum number of single-key reads in one commit. Later commits read the other keys. */
 const MAX_READS = 500
 const SCAN_TIMEOUT_MS = 10_000
-/** How often the range is scanned if commits do not read it. etcd has been known to lose watch events. */
+/**
+ * How often the range is scanned if commits do not read it. etcd has been known to lose watch
+ * events.
+ */
 const SCAN_MS = { watching: 300_000, otherwise: 1_000 }
 
 /** What is known of the `wanted/` keys of one of our sessions. */
@@ -45,12 +48,13 @@ export interface WantedRead {
 /**
  * Follows the `wanted/` keys, and turns their changes into notices.
  *
- * A range read visits deleted keys too, until etcd is compacted, and each takeover leaves one. So once a
- * session has many, its commits read only the keys that the watch has reported. A missed key delays a takeover
- * and is otherwise harmless: the waiting session writes it again, and a scan in the background finds it too.
+ * A range read visits deleted keys too, until etcd is compacted, and each takeover leaves a deleted
+ * key. So once a session has many of them, its commits read only the keys that the watch has
+ * reported. A missed key delays a takeover and is otherwise harmless: the waiting session writes it
+ * again, and a scan in the background finds it too.
  */
 export class Wanted {
-  /** The scopes in which our sessions wait for other sessions, or are about to find that out. */
+  /** The scopes in which our sessions wait for other sessions, or have a raise pending. */
   readonly waiting = new Set<string>()
   readonly #keys: Keys
   readonly #connection: EtcdConnection
@@ -92,7 +96,7 @@ export class Wanted {
         const rows = ungrouped(inner(response).responses).map((each) => found(each)[0])
         for (const [i, scope] of scopes.entries()) {
           const seenAt = inbox.scopes.get(scope) ?? 0n
-          // A key that still exists, or exists again, goes to the back.
+          // A key that still exists, or exists again, moves to the end of the queue.
           inbox.scopes.delete(scope)
           if (rows[i] !== undefined || seenAt > revision) inbox.scopes.set(scope, seenAt)
         }
@@ -108,7 +112,7 @@ export class Wanted {
       const { responses } = await this.#connection.txn(request, SCAN_TIMEOUT_MS)
       for (const row of found(responses[0])) this.#onPut(row)
     } catch (error) {
-      // The watch has failed with the connection. The next one causes another scan.
+      // The watch shares the connection, so it has failed too. The next watch triggers a scan.
       ignoreStoreError(error)
     } finally {
       inbox.scannedAt = Math.min(inbox.scannedAt, performance.now())
@@ -150,7 +154,7 @@ export class Wanted {
     if (scopes === undefined) return
     const seenAt = scopes.get(scope)
     if (row.modRevision > (seenAt ?? 0n)) scopes.set(scope, row.modRevision)
-    // The waiting session writes the key again with each raise.
+    // Notify only for a new key, because the waiting session rewrites the key with each raise.
     if (seenAt === undefined || row.version === 1n) this.#notify({ kind: 'wanted', scope, session })
   }
 

@@ -1,4 +1,4 @@
-/** Authentication: the password, and the rules `require_auth` and `channel_binding`, which `pg` lacks. */
+/** Finds the password, and enforces `require_auth` and `channel_binding`, which `pg` lacks. */
 import { existsSync } from 'node:fs'
 import type { ConnectionParameters } from '../../config/postgres-parameters.ts'
 import { NoPasswordError } from './errors.ts'
@@ -20,7 +20,7 @@ export async function findPassword(endpoint: Endpoint): Promise<string> {
   )
 }
 
-/** The method that each of the server's requests begins. */
+/** Maps the server's authentication requests to the method names of `require_auth`. */
 const METHODS: Readonly<Record<string, string>> = {
   authenticationCleartextPassword: 'password',
   authenticationMD5Password: 'md5',
@@ -28,8 +28,9 @@ const METHODS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Returns a function that must see each message of a login before `pg` does. It throws if the server
- * breaks the rules, so that no password is sent.
+ * Returns a function that must see each message of a login before `pg` does. The function throws if
+ * the server violates `require_auth` or `channel_binding`, so that `pg` sends no password. It also
+ * throws if the server cuts the SCRAM exchange short.
  */
 export function authenticationCheck(
   { require_auth: allowed, channel_binding: binding }: ConnectionParameters,

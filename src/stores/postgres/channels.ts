@@ -2,7 +2,7 @@ import pg from 'pg'
 import type { Notice } from '../../core/store/store.ts'
 import { decode } from './text.ts'
 
-/** SQL for the channel of the column `session`. A name has at most 63 bytes. */
+/** SQL for the channel of the column `session`. Channel names are limited to 63 bytes. */
 export const SESSION_CHANNEL = "'fence ' || left(session, 14)"
 
 function channelOf(session: string): string {
@@ -10,8 +10,9 @@ function channelOf(session: string): string {
 }
 
 /**
- * The notification channels that a store listens on. Each session has its own, so that a takeover wakes only
- * the replicas that it concerns. Revision 0 of the schema notifies only the channel that all replicas share.
+ * The notification channels that a store listens on. Each session has its own, so that a takeover
+ * wakes only the replicas that it concerns. Revision 0 of the schema notifies only the channel that
+ * all replicas share.
  */
 export class Channels {
   readonly #shared: string
@@ -46,12 +47,12 @@ export class Channels {
     this.#sessions.delete(channelOf(session))
   }
 
-  /** Whether one of our own commits has sent this on the shared channel. */
+  /** Whether one of our own commits sent this notification on the shared channel. */
   isEcho({ payload = '' }: pg.Notification): boolean {
     return [...this.#sessions.values()].includes(payload)
   }
 
-  /** Undefined if the notification does not name a scope. */
+  /** Parses a notification. Returns undefined unless it tells one of our sessions about a scope. */
   read({ channel, payload = '' }: pg.Notification): Notice | undefined {
     const session = this.#sessions.get(channel)
     const [, kind, scope] = /^(wanted|released) (.*)$/s.exec(payload) ?? []

@@ -1,23 +1,26 @@
 /**
- * The SQL of the stored function that applies a `Commit` (store.ts). Each part below is one step of the contract,
- * and takes the quoted schema name `s`. commit-scopes.ts has the steps that change a scope, and commit-json.ts the
- * argument and the result. To read the whole function, open commit.generated.sql.
+ * The SQL of the stored function that applies a `Commit` (store.ts). Each part below is one step of
+ * the contract, and takes the quoted schema name `s`. commit-scopes.ts has the steps that change a
+ * scope, and commit-json.ts the argument and the result. To read the whole function, open
+ * commit.generated.sql.
  *
- * Locks. All changes to a scope happen under the row lock of its mark. A commit locks marks in scope order, to
- * avoid deadlocks. Before the marks, it locks only its session, the sessions that it evicts, and the fence row
- * if it asks to lead. A commit that holds a mark never waits for those. After the marks, it skips locked rows.
+ * Locks. All changes to a scope happen under the row lock of its mark. A commit locks marks in
+ * scope order, to avoid deadlocks. Before the marks, it locks only its session, the sessions that
+ * it evicts, and the fence row if it asks to lead. A commit that holds a mark never waits for those
+ * rows. After the marks, it skips locked rows.
  *
- * Snapshots. A commit must be a function, not one SQL statement. In READ COMMITTED, each statement of a
- * function takes a new snapshot, so it sees what was committed while earlier statements waited for locks. One
- * large statement would miss presences.
+ * Snapshots. A commit must be a function, not one SQL statement. In READ COMMITTED, each statement
+ * of a function takes a new snapshot, so it sees what was committed while earlier statements waited
+ * for locks. One large statement would miss presences.
  *
- * Plans. A connection keeps its plans, while presences and leases grow from nothing to many thousands within
- * seconds. So no plan may depend on statistics. The function allows only index scans, and uses subqueries in
- * place of joins. `session IS NOT DISTINCT FROM me` cannot use an index, which leaves the one on the scope.
+ * Plans. A connection keeps its plans, while presences and leases grow from nothing to many
+ * thousands within seconds. So no query plan may depend on statistics. The function allows only
+ * index scans, and uses subqueries in place of joins. `session IS NOT DISTINCT FROM me` cannot use
+ * an index, which makes the planner use the index on the scope.
  *
- * Compatibility. Replicas of all releases call whichever function is installed. Of its text they read only the
- * comment `-- revision N`, and they replace it if theirs is higher. The parameter must keep the name `c`, because
- * CREATE OR REPLACE cannot rename it.
+ * Compatibility. Replicas of all releases call whichever function is installed. They read only the
+ * comment `-- revision N` in its source, and replace the function if their own revision is higher.
+ * The parameter must keep the name `c`, because CREATE OR REPLACE cannot rename it.
  */
 import pg from 'pg'
 import { FLOOR_TAG } from '../../core/store/metadata.ts'
@@ -75,7 +78,10 @@ BEGIN
 END $function$;`
 }
 
-/** The function needs a new snapshot for each statement, and a commit that is durable when it is confirmed. */
+/**
+ * Checks or overrides the server's settings. Each statement needs a new snapshot, and a commit must
+ * be durable when it is acknowledged.
+ */
 const REQUIRE_SAFE_SETTINGS = sql`
 IF current_setting('transaction_isolation') <> 'read committed' THEN
   RAISE EXCEPTION 'the isolation level is not READ COMMITTED' USING ERRCODE = 'FP001';
@@ -92,7 +98,10 @@ IF current_setting('client_min_messages') = 'error' THEN
   PERFORM set_config('client_min_messages', 'warning', true);
 END IF;`
 
-/** Commits share this lock. A halt, a resume, a reset and a rise of the issue floor need it exclusively. */
+/**
+ * Takes a shared lock on `fence`, and refuses the commit if the store has lost its issue floor. A
+ * halt, a resume, a reset and a rise of the issue floor take the lock exclusively.
+ */
 function lockFence(s: string): string {
   return sql`
 LOCK TABLE ${s}.fence IN ROW SHARE MODE;
@@ -102,8 +111,9 @@ END IF;`
 }
 
 /**
- * Opens the session, or stores its new number and metadata. That locks its row, so nobody can evict the session or
- * take its lead until this commit ends. If no row is written, the commit is refused.
+ * Opens the session, or stores its new number and metadata. That locks its row, so nobody can evict
+ * the session or replace it as the leader until this commit ends. If no row is written, the commit
+ * is refused.
  */
 function recordCommitNumber(s: string): string {
   return sql`
@@ -124,7 +134,9 @@ IF NOT FOUND THEN
 END IF;`
 }
 
-/** Ends the function with the reason for `RefusedCommit`, or with an error if the commit has merely arrived late. */
+/**
+ * Returns the reason for a `RefusedCommit`, or raises an error if the commit merely arrived late.
+ */
 function refuse(s: string): string {
   return sql`
 IF (SELECT halted IS NOT NULL FROM ${s}.fence) THEN RETURN '{"refused": "halted"}'; END IF;
@@ -136,7 +148,10 @@ END IF;
 RETURN '{"refused": "lost"}';`
 }
 
-/** `Commit.evicts`. The presences of an evicted session no longer count, and `sweepEvictedSessions` deletes them. */
+/**
+ * `Commit.evicts`. The presences of an evicted session no longer count, and `sweepEvictedSessions`
+ * deletes them.
+ */
 function evictSessions(s: string): string {
   return sql`
 IF c ? '${KEYS.evicts}' THEN
@@ -155,7 +170,10 @@ IF c ? '${KEYS.evicts}' THEN
 END IF;`
 }
 
-/** `Commit.leads`. Afterwards, every commit reads the leader, the floor and the version into `fence`. */
+/**
+ * `Commit.leads`. Afterwards, every commit reads the leader, the floor and the version into
+ * `fence`.
+ */
 function takeLead(s: string): string {
   return sql`
 IF c ? 'leads' THEN
@@ -196,8 +214,9 @@ END IF;`
 }
 
 /**
- * An evicted session may leave very many presences, so each commit deletes some. The session is `swept` when none
- * are left. Its row records the eviction for 30 days.
+ * Deletes the presences of evicted sessions. There may be very many, so each commit deletes one
+ * batch per session. A session is `swept` when none are left. Its row records the eviction for 30
+ * days.
  */
 function sweepEvictedSessions(s: string): string {
   return sql`
@@ -216,14 +235,17 @@ END IF;`
 }
 
 /**
- * For proxies that do not listen on their session's channel. The whole server takes commits that notify one at a
- * time, so uncontested ones must not.
+ * Notifies the shared channel, for proxies that do not listen on their session's channel. The
+ * server serializes all transactions that notify, so uncontested commits must not notify.
  */
 function notifySharedChannel(schema: string): string {
   return `IF must_notify THEN PERFORM pg_notify(${pg.escapeLiteral(schema)}, me); END IF;`
 }
 
-/** `Committed`. Tokens and commit numbers are text, because they do not fit into a JavaScript number. */
+/**
+ * `Committed`. Tokens and commit numbers are text, because they do not fit into a JavaScript
+ * number.
+ */
 function returnCommitted(s: string, revision: number): string {
   return sql`
 RETURN json_build_object(

@@ -1,12 +1,12 @@
 /**
- * The names in the stored format that differ from the contract's (store.ts). Replicas of all releases share the
- * tables and the function `commit`, so these names are fixed.
+ * The names in the stored format that differ from the contract's (store.ts). Replicas of all
+ * releases share the tables and the function `commit`, so these names are fixed.
  */
 
 /** The column of `sessions` that is null until the session is evicted. */
 export const EVICTED_AT = 'buried_at'
 
-/** The column of `fence`, and the key of the result, with the session that may change leases. */
+/** The column of `fence`, and the key of the result, that holds the leader's session. */
 export const LEADER = 'master'
 
 /** The result's word for the refusal `evicted`. */
@@ -21,5 +21,7 @@ export const KEYS = {
   leaseDeletes: 'forgets',
 } as const
 
-/** The argument has one list, `steps`, for all changes to scopes. Their key `does` has one of these values. */
+/**
+ * The values of the key `does`, which gives the kind of each item in the argument's list `steps`.
+ */
 export const DOES = { presenceDelete: 'leave', return: 'return', raise: 'raise' } as const

@@ -1,6 +1,7 @@
 /**
- * The part of the stored function (commit-function.ts) that changes scopes: `Commit.presenceDeletes`, `returns` and
- * `raises`. Each part runs in the loop of `changeScopes`, for one `step`. `CONTINUE steps` ends that step.
+ * The part of the stored function (commit-function.ts) that changes scopes:
+ * `Commit.presenceDeletes`, `returns` and `raises`. Each part runs in the loop of `changeScopes`,
+ * for one `step`. `CONTINUE steps` ends that step.
  */
 import { FIRST_ISSUED, joinToken, MAX_PART } from '../../base/token.ts'
 import { SESSION_CHANNEL } from './channels.ts'
@@ -12,7 +13,7 @@ const LAST_TOKEN = joinToken(MAX_PART, MAX_PART)
 
 const IS_MY_PRESENCE = 'scope = step.scope AND session IS NOT DISTINCT FROM me'
 
-/** The token is stale, or it would have to raise the mark and may not. */
+/** Whether the token is stale, or would have to raise the mark although `rises` is false. */
 const CANNOT_BE_MARK =
   'to_token < from_mark OR (to_token IS DISTINCT FROM from_mark AND NOT step.rises)'
 
@@ -37,8 +38,9 @@ raised json[];                -- one result for each raise`
 }
 
 /**
- * Takes the steps in the order of their scopes, and a scope's raise last. `place` is a raise's index in the commit.
- * A raise has either a `token`, or the `lease_id` and the other terms of a lease.
+ * Applies the steps in scope order. Within a scope, the raise comes last. `place` is a raise's
+ * index in the commit. A raise has either a `token`, or the `lease_id` and the other terms of a
+ * lease.
  */
 export function changeScopes(s: string): string {
   return sql`
@@ -118,7 +120,10 @@ const REPORT_MARK_ONLY = sql`
 raised[step.place + 1] := json_build_array(from_mark::text, from_mark::text, false, false);
 CONTINUE steps;`
 
-/** A lease gets the token after the mark. If the mark already belongs to this lease, it gets that again. */
+/**
+ * Sets `from_mark` and `to_token`. A lease gets the token after the mark. If the mark already
+ * belongs to this lease, the lease gets the same token again.
+ */
 function chooseToken(s: string): string {
   return sql`
 from_mark := greatest(stored.mark, fence.floor);
@@ -130,8 +135,9 @@ END IF;`
 }
 
 /**
- * A scope without a mark may have been pruned. So a lease gets a token above the issue floor, and a token up to
- * that floor is stale. These are the rules of `firstToken` and `impliedMark` (../maintenance.ts).
+ * A scope without a mark may have been pruned. So a lease gets a token above the issue floor, and a
+ * token up to that floor is stale. These are the rules of `firstToken` and `impliedMark`
+ * (src/core/store/maintenance.ts).
  */
 function applyIssueFloor(s: string): string {
   return sql`
@@ -147,8 +153,9 @@ END IF;`
 }
 
 /**
- * Leaves the loop, unless another session creates the mark first. The insert then waits for that session's commit.
- * Further sessions may be waiting too, so the mark must be locked before the raise starts again.
+ * Inserts the mark if the raise needs one, and leaves the loop. If another session creates the mark
+ * first, the insert waits for that session's commit, and the loop repeats. Further sessions may be
+ * waiting too, so the mark must be locked before the raise starts again.
  */
 function createMarkIfMissing(s: string): string {
   return sql`
@@ -163,7 +170,10 @@ EXIT WHEN FOUND;
 ${lockMark(s)}`
 }
 
-/** Raises a lower mark, or spends the token of an equal one. A mark that this step has created needs neither. */
+/**
+ * Raises the mark if it is below the token. If they are equal, spends the token on request, or
+ * reports it as spent. A mark that this step has created needs no update.
+ */
 function updateMark(s: string): string {
   return sql`
 spent := false;
@@ -191,7 +201,10 @@ IF step.lease_id IS NOT NULL THEN
 END IF;`
 }
 
-/** Flags the older presences of other sessions as wanted, and notifies each once. Also reads `my_presence`. */
+/**
+ * Flags the older presences of other sessions as wanted, and notifies each once. Also reads
+ * `my_presence`.
+ */
 function findBlockers(s: string): string {
   return sql`
 my_presence := NULL;
@@ -227,7 +240,10 @@ ELSIF my_presence.oldest <> my_oldest OR my_presence.wanted THEN
 END IF;`
 }
 
-/** Tells the other sessions in the scope that a wanted presence has risen or is gone. */
+/**
+ * Tells the other sessions in the scope that a wanted presence has moved to a newer token, or was
+ * deleted.
+ */
 function notifyReleased(s: string): string {
   return sql`
 PERFORM ${notify('released')}
@@ -235,7 +251,10 @@ PERFORM ${notify('released')}
 must_notify := true;`
 }
 
-/** Sends a `Notice` to each `session` that the statement selects. A payload is limited to 8,000 bytes. */
+/**
+ * Sends a `Notice` to each `session` that the statement selects. A payload is limited to 8,000
+ * bytes.
+ */
 function notify(kind: 'wanted' | 'released'): string {
   return `pg_notify(${SESSION_CHANNEL}, '${kind} ' || left(step.scope, 1900))`
 }

@@ -6,9 +6,9 @@ import { readEndpoints, type PostgresSettings } from './settings.ts'
 import type { UpgradeGate } from '../legacy/postgres/gate.ts'
 import { StoreError } from '../../core/store/store.ts'
 
-/** A query waits for a new connection until all servers have been silent for this long. */
+/** A query stops waiting for a new connection when no server has responded for this long. */
 const SILENCE_MS = 1_250
-/** The most that the distance to the server adds to the time limit of a query. */
+/** The most time that network latency may add to the time limit of a query. */
 const MAX_ALLOWANCE_MS = 1_000
 const MAX_ATTEMPTS = 8
 const INSTALL_MS = 5_000
@@ -20,12 +20,13 @@ interface Link {
 }
 
 /**
- * A connection to the primary. It connects on demand, and reconnects after a failure. Queries run one at a
- * time.
+ * A connection to the primary. It connects on demand, and reconnects after a failure. Queries run
+ * one at a time.
  *
- * One time limit cannot serve both a distant server and a prompt failover. So a query waits as long as
- * the login makes progress. If the login stalls, the query fails, and the next one tries all hosts again.
- * The stalled attempt continues until `connect_timeout`. The first attempt to succeed wins.
+ * One time limit cannot serve both a distant server and a prompt failover. So a query waits as long
+ * as the login makes progress. If the login stalls, the query fails, and the next one tries all
+ * hosts again. The stalled attempt continues until `connect_timeout`. The first attempt to succeed
+ * wins.
  */
 export class Connection {
   readonly #settings: PostgresSettings
@@ -36,7 +37,7 @@ export class Connection {
   readonly #attempts = new Set<AbortController>()
   /** Resumes the query that waits for a connection. */
   #onLink: ((link: Link) => void) | undefined
-  /** Why the last attempt failed, if it had stalled before. */
+  /** The error of the last failed attempt, if its query had already stopped waiting. */
   #lateError: StoreError | undefined
   #lastTurn: Promise<unknown> = Promise.resolve()
   #isClosed = false
@@ -52,8 +53,9 @@ export class Connection {
   }
 
   /**
-   * Sends one statement in a transaction of its own, and returns its rows. Rejects with a `StoreError`
-   * if the outcome is unknown, such as after `limitMs` and two round trips.
+   * Sends one statement in a transaction of its own, and returns its rows. Rejects with a
+   * `StoreError` if the outcome is unknown, for example if no response arrives within `limitMs`
+   * plus two round trips.
    */
   query<Row extends pg.QueryResultRow>(
     text: string,
@@ -76,7 +78,9 @@ export class Connection {
     )
   }
 
-  /** Installs what the schema lacks for maintenance and imported keys. Rejects with a `StoreError`. */
+  /**
+   * Installs what the schema lacks for maintenance and imported keys. Rejects with a `StoreError`.
+   */
   installAdditions(): Promise<void> {
     const { schema } = this.#settings
     return this.#inTurn((link) =>
@@ -131,7 +135,7 @@ export class Connection {
   }
 
   async #connect(): Promise<Link> {
-    // The oldest attempt stays: a server that is merely slow completes that one first.
+    // Abort the newest attempt, because a server that is merely slow completes the oldest first.
     if (this.#attempts.size >= MAX_ATTEMPTS) [...this.#attempts].at(-1)?.abort()
     const abort = new AbortController()
     let timer: NodeJS.Timeout | undefined

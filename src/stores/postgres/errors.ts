@@ -30,10 +30,11 @@ const REMEDIES: Readonly<Record<string, string>> = {
     'It could lose marks when the power fails, and stale writes would then pass. Set fsync = on, or store.assumeDurable if the service is durable by other means',
 }
 
-/** Says what went wrong, and what to do about it. */
+/** Returns the error's message, followed by a remedy if one is known. */
 export function explain(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
-  // Node.js tries all addresses of a name. If all fail, the AggregateError has no message of its own.
+  // Node.js tries all addresses of a name. If all fail, the AggregateError has no message of its
+  // own.
   if (error instanceof AggregateError) return error.errors.map(explain).join(', ')
   const remedy = error instanceof pg.DatabaseError ? REMEDIES[error.code ?? ''] : undefined
   return remedy === undefined ? error.message : `${error.message}. ${remedy}`

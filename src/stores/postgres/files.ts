@@ -1,4 +1,7 @@
-/** The files that supply connection parameters: a mounted Secret, and libpq's service and password files. */
+/**
+ * The files that supply connection parameters: a mounted Secret, and libpq's service and password
+ * files.
+ */
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { userInfo } from 'node:os'
@@ -31,9 +34,12 @@ export function readUrl(url: string): ConnectionParameters {
   throw new StoreError('the URL of the database must begin with postgres://')
 }
 
-/** Reads the file `uri`. Files that are named after parameters supply what it leaves out. */
+/**
+ * Reads the parameters from a mounted Secret. The file `uri` takes precedence, except for the
+ * password. Files that are named after parameters supply the rest.
+ */
 export async function readSecret(folder: string): Promise<ConnectionParameters> {
-  // In a Secret, `service` is more likely to name a Kubernetes Service.
+  // Skip `service`: in a Secret, it more likely refers to a Kubernetes Service.
   const names = [...PARAMETERS.keys(), 'uri', 'username', 'database'].filter(
     (name) => name !== 'service',
   )
@@ -52,7 +58,7 @@ export async function readSecret(folder: string): Promise<ConnectionParameters> 
   if (uri === undefined && parameters.host === undefined) {
     throw invalidSecret(folder, 'has neither a file uri nor a file host')
   }
-  // Such a file holds either PEM or the name of the file that does.
+  // Each of these files contains either PEM data or the name of a PEM file.
   for (const name of ['sslrootcert', 'sslcert', 'sslkey', 'sslcrl'] as const) {
     const value = parameters[name]
     if (value === undefined || value === 'system') continue
@@ -63,7 +69,10 @@ export async function readSecret(folder: string): Promise<ConnectionParameters> 
   return { ...parameters, ...readUrl(uri ?? 'postgres://'), ...(password && { password }) }
 }
 
-/** The name of a missing file may be a key in base64. In the folder, it would pass for a path. */
+/**
+ * Resolves `name` in `folder`. Masks a relative name if no such file exists, because it may be a
+ * key in base64. Errors would print it, since they show any path whose folder exists.
+ */
 function pathIn(folder: string, name: string): string {
   const path = resolve(folder, name)
   return isAbsolute(name) || existsSync(path) ? path : resolve(folder, MASK)
@@ -112,7 +121,10 @@ const PASSFILE_LINE = new RegExp(
     .join(':')}`,
 )
 
-/** Looks a password up in a file such as ~/.pgpass. `keys` lists what each column may hold. */
+/**
+ * Looks a password up in a file such as ~/.pgpass. `keys` lists the values that match in each
+ * column.
+ */
 export async function readPassfile(
   file: string,
   keys: readonly [hosts: string[], ports: string[], databases: string[], users: string[]],

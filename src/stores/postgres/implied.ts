@@ -2,13 +2,14 @@ import { ignoreStoreError, type Commit, type Committed } from '../../core/store/
 import type { Connection } from './connection.ts'
 import { decode, encode } from './text.ts'
 
-/** The rest of the commit waits for the query. */
+/** The time limit is short, because the commit's result waits for this query. */
 const QUERY_MS = 500
 
 /**
- * Sets `Raised.isImplied`. The function `commit` reports the mark that the issue floor implies like a stored one, and
- * a proxy may lack the privilege to replace it. So a commit with a stale token costs a second query. If
- * that fails, the refusal only gets the ordinary explanation.
+ * Sets `Raised.isImplied`. The function `commit` does not distinguish a mark that the issue floor
+ * implies from a stored mark, and a proxy may lack the privilege to replace the function. So a
+ * commit with a stale token costs a second query. If that query fails, the refusal gets the
+ * ordinary explanation.
  *
  * @param s the quoted schema
  */

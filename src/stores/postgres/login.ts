@@ -1,6 +1,7 @@
 /**
- * Opens a session: connects, negotiates TLS and authenticates. `pg` gets a socket that is ready, because
- * it supports neither several hosts, nor `hostaddr`, nor all of libpq's TLS modes.
+ * Opens a session: connects, negotiates TLS and authenticates. This module connects the socket and
+ * hands it to `pg`, because `pg` supports neither several hosts, nor `hostaddr`, nor all of libpq's
+ * TLS modes.
  */
 import { once } from 'node:events'
 import net from 'node:net'
@@ -13,9 +14,15 @@ import { formatServers, isUnixSocket, type Endpoint } from './settings.ts'
 import { readTlsOptions } from './tls.ts'
 import { StoreError } from '../../core/store/store.ts'
 
-/** The default of `connect_timeout`. With TLS and SCRAM, a session is ready after about ten round trips. */
+/**
+ * The default of `connect_timeout`. With TLS and SCRAM, a session is ready after about ten round
+ * trips.
+ */
 const CONNECT_SECONDS = 10
-/** For each address of a name but the last. Node's default of 250 ms gives up on distant servers. */
+/**
+ * The connect timeout for each address of a host name, except the last. Node's default of 250 ms
+ * gives up on distant servers.
+ */
 const ADDRESS_MS = 750
 const SSL_REQUEST = Buffer.from('0000000804d2162f', 'hex')
 /** The SQLSTATE with which pg_hba.conf rejects a connection. */
@@ -23,9 +30,9 @@ const REJECTED = '28000'
 
 export interface Attempt {
   /**
-   * Closes the socket, during the login or at any later time. The server finishes the running statement.
-   * It must not be asked to cancel: it reports a commit as done if the wait for its synchronous standby
-   * is cancelled.
+   * Closes the socket, during the login or at any later time. The server finishes the running
+   * statement. Do not cancel the statement instead: the server reports a commit as successful if
+   * its wait for the synchronous standby is cancelled.
    */
   readonly signal: AbortSignal
   /** Called whenever a server has responded. */
@@ -33,8 +40,8 @@ export interface Attempt {
 }
 
 /**
- * Logs in at all endpoints at once, so that one that hangs delays no other. Keeps the first session for
- * which `prepare` resolves. Rejects with a `ConnectError`.
+ * Logs in at all endpoints at once, so that one that hangs delays no other. Keeps the first session
+ * for which `prepare` resolves. Rejects with a `ConnectError`.
  */
 export async function loginAtAny<T>(
   endpoints: readonly Endpoint[],
@@ -72,7 +79,10 @@ export async function loginAtAny<T>(
   return first.value
 }
 
-/** The server quotes the user and the database, which a typo may turn into `me:x` or `db;pwd=x`. */
+/**
+ * Explains a failed login, but hides a server error that may contain a password. The server quotes
+ * the user and the database, which a typo may turn into `me:x` or `db;pwd=x`.
+ */
 function explainLogin({ user, database }: Endpoint, error: unknown): string {
   if (error instanceof pg.DatabaseError && /[:=]/.test(user + database)) {
     return `the server's error (SQLSTATE ${error.code}) is not shown, because the user or database name contains : or =, and so perhaps a password. Check the URL, PGUSER and PGDATABASE`
@@ -80,7 +90,10 @@ function explainLogin({ user, database }: Endpoint, error: unknown): string {
   return explain(error)
 }
 
-/** The modes `prefer` and `allow` try TLS first, then plain text. As in libpq, Unix sockets have no TLS. */
+/**
+ * The modes `prefer` and `allow` try TLS first, then plain text. As in libpq, Unix sockets have no
+ * TLS.
+ */
 async function login(endpoint: Endpoint, attempt: Attempt): Promise<pg.Client> {
   const { sslmode, requirepeer } = endpoint.parameters
   if (isUnixSocket(endpoint)) {
@@ -169,7 +182,8 @@ async function startSession(
     user,
     database,
     password: () => findPassword(endpoint),
-    // Only on request: it fails behind a load balancer that terminates TLS.
+    // Channel binding is off by default, because it fails behind a load balancer that terminates
+    // TLS.
     enableChannelBinding: isEncrypted && (parameters.channel_binding || 'disable') !== 'disable',
     options: parameters.options,
     application_name: parameters.application_name,
@@ -179,7 +193,7 @@ async function startSession(
     idle_in_transaction_session_timeout: positive(parameters.idle_in_transaction_session_timeout),
     query_timeout: positive(parameters.query_timeout),
   })
-  // The query that fails reports the end of the connection.
+  // Ignore the event. A lost connection is reported by the query that fails.
   client.on('error', () => undefined)
   const check = authenticationCheck(parameters, isEncrypted)
   client.connection.on('message', check)
@@ -191,7 +205,10 @@ async function startSession(
   return client
 }
 
-/** `pg` throws in its data listener, at a request for GSSAPI for example. That would end the process. */
+/**
+ * Turns an exception in the data listener of `pg` into a socket error. `pg` throws there if the
+ * server asks for GSSAPI, for example, which would end the process.
+ */
 function catchParserErrors(socket: net.Socket): void {
   const listeners = socket.listeners('data') as ((chunk: Buffer) => void)[]
   socket.removeAllListeners('data').on('data', (chunk: Buffer) => {

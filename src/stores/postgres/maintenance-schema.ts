@@ -10,9 +10,9 @@ export const IS_PRUNED =
 /**
  * The tables and functions behind `Maintenance`, for the quoted schema `s`.
  *
- * A missing mark has no row to lock. So the issue floor rises only under an exclusive lock on `fence`, while no
- * commit runs: the floor that a commit reads covers every mark that is deleted before the commit ends. Most
- * batches do not raise the floor, and lock only their own marks.
+ * A missing mark has no row to lock. So the issue floor rises only under an exclusive lock on
+ * `fence`, while no commit runs: the floor that a commit reads covers every mark that is deleted
+ * before the commit ends. Most batches do not raise the floor, and lock only their own marks.
  */
 export function maintenanceSchema(s: string): string {
   return `-- Scopes without a mark accept and get only higher tokens. Empty until the first prune.
@@ -103,7 +103,10 @@ const PREAMBLE = `IF current_setting('transaction_isolation') <> 'read committed
   END IF;
   PERFORM set_config('synchronous_commit', 'on', true);`
 
-/** The first prune sets the version and the floor in one transaction. So if only one is there, a table was lost. */
+/**
+ * SQL for whether a table was lost after a prune. The first prune sets `PRUNED_VERSION` and the
+ * issue floor in one transaction, so an intact store has both or neither.
+ */
 export function hasLostFloor(s: string): string {
   return `EXISTS (SELECT FROM ${s}.fence WHERE one AND version = ${PRUNED_VERSION})
       <> EXISTS (SELECT FROM ${s}.issue_floor WHERE one)`
@@ -114,7 +117,10 @@ export function hasOlderVersion(s: string): string {
       WHERE NOT swept AND buried_at IS NULL AND strpos(about, '${FLOOR_TAG}') = 0)`
 }
 
-/** `scope` and `mark` are SQL expressions. A lease below the floor of a resume has ended. */
+/**
+ * SQL for whether a scope has a presence or a current lease. `scope` and `mark` are SQL
+ * expressions. A lease below the floor of a resume has ended.
+ */
 export function isUsed(s: string, scope: string, mark: string): string {
   return `(EXISTS (SELECT FROM ${s}.presences p WHERE p.scope = ${scope}) OR EXISTS (SELECT FROM ${s}.leases l
       WHERE l.scope = ${scope} AND l.token = greatest(${mark}, (SELECT floor FROM ${s}.fence WHERE one))))`

@@ -28,7 +28,10 @@ export class PostgresMaintenance implements Maintenance {
     this.#schema = pg.escapeIdentifier(schema)
   }
 
-  /** Every command begins here, so this also reports a schema that an administrator has yet to update. */
+  /**
+   * First installs missing parts of the schema, and rejects if an administrator has to do that.
+   * Commands call this method before the others.
+   */
   async status(): Promise<StoreStatus> {
     const s = this.#schema
     await this.#connection.installAdditions()

@@ -46,8 +46,8 @@ export function openPostgres(settings: PostgresSettings, events: StoreEvents): S
 }
 
 /**
- * A store in a PostgreSQL database. A commit is one call of a stored function (commit-function.ts), so it takes one
- * round trip and works through connection poolers.
+ * A store in a PostgreSQL database. A commit is one call of a stored function (commit-function.ts),
+ * so it takes one round trip and works through connection poolers.
  */
 class PostgresStore implements SharedStore {
   readonly maxRaises = 100
@@ -74,7 +74,7 @@ class PostgresStore implements SharedStore {
   #tries = 0
   #receivesNotifications = false
   #hasLoggedIn = false
-  /** The commits had to repeat their login, so they may use another server than the reader. */
+  /** The commit connection failed or logged in again, so its server may not be the reader's. */
   #mayHaveMoved = false
 
   constructor(settings: PostgresSettings, events: StoreEvents) {
@@ -189,7 +189,7 @@ class PostgresStore implements SharedStore {
   }
 
   async #count(): Promise<number> {
-    // Counting millions would take seconds.
+    // Counting millions of rows would take seconds, so use PostgreSQL's estimate above 100,000.
     const [row] = await this.#read<{ count: string }>(
       `SELECT greatest(count(*), CASE WHEN count(*) = 100000 THEN
          (SELECT reltuples FROM pg_class WHERE oid = $1::regclass) END)::bigint::text AS count
@@ -283,9 +283,10 @@ class PostgresStore implements SharedStore {
   }
 
   /**
-   * Makes the reader follow the commits to their server. If the old server is only read-only, reads
-   * there succeed, but return outdated marks and leases. This runs when a commit has a response, and
-   * not at the login, because commits that keep failing log in again each time.
+   * Reconnects the reader, so that it uses the same server as the commits. If the old server has
+   * merely become read-only, reads there succeed, but return outdated marks and leases. This runs
+   * when a commit has a response, and not at the login, because commits that keep failing log in
+   * again each time.
    */
   #reconnectReader(): void {
     this.#mayHaveMoved = false
@@ -293,7 +294,7 @@ class PostgresStore implements SharedStore {
     this.#resubscribeInBackground()
   }
 
-  /** An asynchronous standby may lack marks when it becomes the primary. */
+  /** Warns of an asynchronous standby, which may lack marks when it becomes the primary. */
   async #checkStandbys(client: pg.Client): Promise<void> {
     const { rows } = await client.query(
       `SELECT FROM pg_stat_replication r
@@ -338,7 +339,11 @@ class PostgresStore implements SharedStore {
     this.#notify()
   }
 
-  /** A pooler in transaction mode accepts LISTEN, but delivers no notifications. */
+  /**
+   * The heartbeat: refreshes the imported keys and the subscription, and warns if test
+   * notifications do not arrive. A pooler in transaction mode accepts LISTEN, but delivers no
+   * notifications.
+   */
   async #probeNotifications(): Promise<void> {
     // Also proves that the connection is alive.
     await this.#imported.refresh(COMMIT_MS)

@@ -1,15 +1,19 @@
 /**
- * The parts of the schema script that decide who owns and may use the objects. `s` is the quoted schema, which
- * may hold other objects too.
+ * The parts of the schema script that decide who owns and may use the objects. `s` is the quoted
+ * schema, which may hold other objects too.
  *
- * PostgreSQL gives a new object to the role that creates it. That may be an administrator, or one of several
- * logins that take turns. So the script gives all objects to the owner of `marks`, with the same grants.
+ * PostgreSQL gives a new object to the role that creates it. That may be an administrator, or one
+ * of several logins that take turns. So the script gives all objects to the owner of `marks`, with
+ * the same grants.
  */
 import pg from 'pg'
 
 /** An upgrade may have to create these. */
 const ADDED_TABLES = ['sealing', 'imported_seals', 'issue_floor', 'last_grants']
-/** Only roles that may change marks get these. A role with BYPASSRLS is not stopped by their policies. */
+/**
+ * The tables that contain keys. `copyGrants` grants them only to roles that may update marks,
+ * because row-level security does not stop a role with BYPASSRLS.
+ */
 const KEY_TABLES = ['sealing', 'imported_seals']
 const TABLES = ['fence', 'sessions', 'marks', 'presences', 'leases', ...ADDED_TABLES]
 
@@ -22,7 +26,10 @@ const CALLED_FUNCTIONS = [
 ]
 const FUNCTIONS = [...CALLED_FUNCTIONS, 'refuse_older_version()']
 
-/** Must come first, because the script may have to create `marks` again. */
+/**
+ * Records the owner of the tables for `alignOwners`. Must come first, because the script may have
+ * to create `marks` again.
+ */
 export function noteOwner(s: string): string {
   const ownerOf = (table: string) =>
     `(SELECT relowner FROM pg_class WHERE oid = to_regclass(${pg.escapeLiteral(`${s}.${table}`)}))`
@@ -53,7 +60,9 @@ BEGIN
 END $do$;`
 }
 
-/** Must follow `alignOwners`, because a change of the owner takes the previous owner's grants away. */
+/**
+ * Must follow `alignOwners`, because a change of the owner takes the previous owner's grants away.
+ */
 export function copyGrants(s: string): string {
   return `-- Roles keep working that got their privileges before some tables and functions existed.
 DO $do$ DECLARE granted record; object text; BEGIN
@@ -73,7 +82,7 @@ DO $do$ DECLARE granted record; object text; BEGIN
 END $do$;`
 }
 
-/** All that a proxy needs, even if the database grants nothing to PUBLIC. */
+/** Grants `role` all that a proxy needs, even if the database grants nothing to PUBLIC. */
 export function grantsFor(s: string, role: string): string {
   const to = pg.escapeIdentifier(role)
   return `GRANT USAGE ON SCHEMA ${s} TO ${to};

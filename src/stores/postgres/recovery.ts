@@ -12,7 +12,7 @@ import { hasTable, query } from './session.ts'
 import { decode, encode } from './text.ts'
 
 const QUERY_MS = 1_000
-/** A resume deletes all leases. */
+/** The time limit is long, because a resume deletes all leases. */
 const RESUME_MS = 30_000
 
 type SessionRow = Record<'session' | 'number' | 'about', string>
@@ -25,8 +25,8 @@ interface InspectionRow {
 }
 
 /**
- * Halts and resumes the store. `SharedStore` describes each method. They need no new stored function, so they
- * also work on the schema of an earlier release that the role may not update.
+ * Halts and resumes the store. `SharedStore` describes each method. The methods need no new stored
+ * function, so they also work on the schema of an earlier release that the role may not update.
  */
 export class PostgresRecovery {
   readonly #connection: Connection
@@ -98,7 +98,11 @@ export class PostgresRecovery {
     }, QUERY_MS)
   }
 
-  /** The new generation is above every token so far, so all pruned marks are below it. */
+  /**
+   * Repairs a pruned store that has lost its version or its issue floor. The token just below the
+   * new generation replaces a lost issue floor: the generation is above every token so far, and so
+   * above all pruned marks.
+   */
   async #replaceLostIssueFloor(client: pg.Client): Promise<void> {
     if (!(await hasTable(client, this.#schema, 'issue_floor'))) return
     const s = this.#quoted

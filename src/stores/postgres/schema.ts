@@ -4,20 +4,20 @@ import { maintenanceSchema, PRUNED_VERSION } from './maintenance-schema.ts'
 import { alignOwners, copyGrants, grantsFor, noteOwner } from './privileges.ts'
 
 /**
- * The version that `postgresSchema` creates. Increase it with every change that all proxies need. The next
- * start upgrades an older store, and older proxies then refuse to connect to it.
+ * The version that `postgresSchema` creates. Increase it with every change that all proxies need.
+ * The next start upgrades an older store, and older proxies then refuse to connect to it.
  *
- * During a rolling update, older proxies keep using their open connections. So the functions must still accept
- * their arguments.
+ * During a rolling update, older proxies keep using their open connections. So the functions must
+ * still accept their arguments.
  *
- * Two parts of version 3 are optional: the table `imported_seals`, and `assumeDurable` in a commit. A
- * store that lacks them gets them when they are needed. Older proxies work with and without them.
+ * Two parts of version 3 are optional: the table `imported_seals`, and `assumeDurable` in a commit.
+ * A store that lacks them gets them when they are needed. Older proxies work with and without them.
  */
 export const SCHEMA_VERSION = 3
 
 /**
- * Counts the changes that older proxies can work with. The function `commit` records it. A proxy installs a
- * newer revision if its role may, and otherwise works with the one that it finds.
+ * Counts the changes that older proxies can work with. The function `commit` records it. A proxy
+ * installs a newer revision if its role may, and otherwise works with the one that it finds.
  *
  * Revision 1 adds `Maintenance`. Revision 2 refuses a store that has lost its issue floor.
  */
@@ -30,8 +30,9 @@ export const MAINTENANCE_REVISION = 1
 export const RETIRED_VERSION = 1_000_000
 
 /**
- * The SQL that creates or upgrades the tables and functions of one fence. It is idempotent, and needs the
- * privilege to create them. It grants `role` the privileges that a proxy needs if it does not own the schema.
+ * The SQL that creates or upgrades the tables and functions of one fence. It is idempotent, and
+ * needs the privilege to create them. It grants `role` the privileges that a proxy needs if it does
+ * not own the schema.
  */
 export function postgresSchema(schema: string, role?: string): string {
   const s = pg.escapeIdentifier(schema)
@@ -169,7 +170,10 @@ COMMIT;
 `
 }
 
-/** Every version has these tables, and creates them in one transaction. Stale tokens can pass without any of them. */
+/**
+ * Records whether some, but not all, of the essential tables are missing. Every version creates
+ * them in one transaction. If any of them is lost, stale tokens can pass.
+ */
 function noteLoss(s: string): string {
   return `DO $do$ DECLARE kept integer; BEGIN
   SELECT count(to_regclass(${pg.escapeLiteral(`${s}.`)} || name)) INTO kept
@@ -186,14 +190,18 @@ export function postgresRevision(schema: string): string {
   return [begin(schema), revisedParts(schema), alignOwners(s), copyGrants(s), 'COMMIT;'].join('\n')
 }
 
-/** These must not alter existing tables, so that they wait for neither commits nor backups. */
+/**
+ * The SQL that a revision installs. It must not alter existing tables, so that it waits for neither
+ * commits nor backups.
+ */
 function revisedParts(schema: string): string {
   return `${maintenanceSchema(pg.escapeIdentifier(schema))}\n${commitFunction(schema, SCHEMA_REVISION)}`
 }
 
 /**
- * The SQL that keeps others from installing the schema, until the transaction ends. An installation locks `fence`
- * after the other tables. So a transaction that locks `fence` first could deadlock without this.
+ * The SQL that keeps others from installing the schema, until the transaction ends. An installation
+ * locks `fence` after the other tables. So a transaction that locks `fence` first could deadlock
+ * without this lock.
  */
 export function lockSchema(schema: string): string {
   return `SELECT pg_advisory_xact_lock(hashtext(${pg.escapeLiteral(`fencing-proxy ${schema}`)}))`

@@ -58,7 +58,9 @@ export async function prepareSession(
   return roundTripMs
 }
 
-/** Installs what the schema lacks for maintenance and imported keys. Rejects if the role may not. */
+/**
+ * Installs what the schema lacks for maintenance and imported keys. Rejects if the role may not.
+ */
 export async function installAdditions(client: pg.Client, schema: string): Promise<void> {
   await installOptionalParts(client, schema)
   await installRevision(client, schema, MAINTENANCE_REVISION)
@@ -75,7 +77,9 @@ async function installRevision(client: pg.Client, schema: string, needed: number
   if (current.length === 0) await client.query(postgresRevision(schema))
 }
 
-/** Installs the optional parts of the schema's version, if they are missing. See `SCHEMA_VERSION`. */
+/**
+ * Installs the optional parts of the schema's version, if they are missing. See `SCHEMA_VERSION`.
+ */
 async function installOptionalParts(client: pg.Client, schema: string): Promise<void> {
   if (!(await hasTable(client, schema, 'imported_seals')))
     await client.query(postgresSchema(schema))
@@ -102,7 +106,10 @@ export async function readFence(client: pg.Client, schema: string): Promise<Fenc
   }
 }
 
-/** Durable whatever the role's defaults are. If this process hangs, the server releases the locks. */
+/**
+ * Runs `body` in a transaction that commits synchronously, whatever the role's defaults are. If
+ * this process hangs, the server ends the session and releases the locks.
+ */
 export async function transaction<T>(client: pg.Client, body: () => Promise<T>): Promise<T> {
   await client.query(
     `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = on;

@@ -1,6 +1,7 @@
 /**
- * Turns the settings into the endpoints to connect to. As in libpq, the URL comes first, then the service
- * file, then the variables. All files are read for each connection, so that changes need no restart.
+ * Turns the settings into the endpoints to connect to. As in libpq, the URL overrides the service
+ * file, which overrides the environment variables. All files are read for each connection, so that
+ * changes need no restart.
  */
 import { isIP } from 'node:net'
 import { containsLogin } from '../../base/secrets.ts'
@@ -15,7 +16,7 @@ import { findTlsFiles, readSetting, type TlsFiles } from '../secret.ts'
 import { StoreError } from '../../core/store/store.ts'
 
 export interface PostgresSettings {
-  /** A libpq URL, which may name several hosts. Missing values come from PGHOST and so on. */
+  /** A libpq URL, which may list several hosts. Missing values come from PGHOST and so on. */
   readonly url?: string
   readonly passwordFile?: string
   /** A directory with one file for each value. Replaces `url` and `passwordFile`. */
@@ -31,7 +32,7 @@ export interface PostgresSettings {
 export interface Endpoint {
   /** The name for TLS and for the password file. */
   readonly host: string
-  /** What is dialled: a name, an IP address or the folder of a Unix socket. */
+  /** Where to connect: a host name, an IP address or the folder of a Unix socket. */
   readonly address: string
   readonly port: number
   readonly user: string
@@ -103,7 +104,10 @@ function readVariables(): ConnectionParameters {
   return parameters
 }
 
-/** `store.tls` always verifies the certificate. Only with a private CA may the URL waive the name. */
+/**
+ * The `sslmode` to use with `store.tls` or a Secret's CA. Unless TLS is disabled, it verifies the
+ * certificate. A weaker `mode` skips the check of the host name, but only with a private CA.
+ */
 function verifyingMode(mode: string | undefined, ca: string | undefined): string {
   if (mode === 'disable') return mode
   return mode && mode !== 'verify-full' && ca && ca !== 'system' ? 'verify-ca' : 'verify-full'
@@ -123,7 +127,10 @@ function sslMode(parameters: ConnectionParameters): string {
   throw new StoreError('sslmode=disable contradicts ssl, requiressl or sslnegotiation=direct')
 }
 
-/** Whether a URL with a login stands in place of a host. A socket's name may contain anything. */
+/**
+ * Whether `host` contains credentials, as when a URL was given in its place. Unix sockets are
+ * exempt, because their names may contain anything.
+ */
 export function hostHasLogin(host: string): boolean {
   return !/^[/@]/.test(host) && containsLogin(host)
 }

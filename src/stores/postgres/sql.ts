@@ -1,6 +1,7 @@
 /**
- * A template tag for SQL that is built from parts. It drops the line break at the start, and indents each part like
- * the line on which it stands. So the printed schema shows its structure. It escapes nothing.
+ * A template tag for SQL that is built from parts. It drops the line break at the start, and
+ * indents each part like the line on which it stands. So the printed schema shows its structure. It
+ * escapes nothing.
  */
 export function sql(texts: TemplateStringsArray, ...parts: (string | number | bigint)[]): string {
   let result = texts[0] ?? ''

@@ -1,4 +1,6 @@
-/** Translates libpq's TLS parameters, and its default files in ~/.postgresql, into Node's options. */
+/**
+ * Translates libpq's TLS parameters, and its default files in ~/.postgresql, into Node's options.
+ */
 import { X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
@@ -20,7 +22,7 @@ const SYSTEM_BUNDLES = [
   '/etc/ssl/cert.pem',
 ]
 
-/** How errors name the settings. Each has several sources. */
+/** The names of the settings in error messages. Each value has several possible sources. */
 const CA = 'store.tls.ca or sslrootcert (PGSSLROOTCERT)'
 const CERT = 'store.tls.cert or sslcert (PGSSLCERT)'
 const KEY = 'store.tls.key or sslkey (PGSSLKEY)'
@@ -51,7 +53,10 @@ export async function readTlsOptions(endpoint: Endpoint): Promise<tls.Connection
   }
 }
 
-/** libpq also finds an IP address in the common name, unless the certificate lists addresses. */
+/**
+ * Checks that the certificate is valid for `name`. Like libpq, also accepts an IP address in the
+ * common name, unless the certificate lists IP addresses.
+ */
 function checkName(name: string, peer: tls.PeerCertificate): Error | undefined {
   const { subject, subjectAltName = '' } = new X509Certificate(peer.raw)
   const usesCommonName = isIP(name) && !subjectAltName.includes('IP Address:')
@@ -63,7 +68,7 @@ function tlsVersion(text: string | undefined): tls.SecureVersion | undefined {
   return text ? (text.replace(/^tlsv/i, 'TLSv') as tls.SecureVersion) : undefined
 }
 
-/** Undefined selects the certificates that Node trusts. */
+/** Reads the trusted CA certificates. Returns undefined to select Node's defaults. */
 async function readRoots(root: string | undefined): Promise<string[] | undefined> {
   if (root === undefined) return undefined
   if (root !== 'system') return readAll(CA, [root])
@@ -80,7 +85,7 @@ async function readRevocations({ sslcrl, sslcrldir }: ConnectionParameters): Pro
     ? [sslcrl, ...(await filesIn(CRL, sslcrldir, /\.r[0-9]+$/))]
     : [sslcrl || homeFile('.postgresql/root.crl')]
   const pem = (await readAll(CRL, files)).join()
-  // Node reads only the first list of each text.
+  // Split the revocation lists, because Node reads only the first one in each string.
   const lists = pem.match(/-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----/g)
   if (lists === null && (sslcrl || sslcrldir)) {
     throw new StoreError(
