@@ -23,7 +23,7 @@ export interface Subject {
 
 export function concurrencyContract(open: (t: TestContext) => Subject | Promise<Subject>): void {
   for (const [name, prepare] of Object.entries(CASES)) {
-    test(`some serial order explains it when ${name}`, (t) =>
+    test(`a store's calls are serializable when ${name}`, (t) =>
       assertSerializable(prepare, () => open(t)))
   }
 }

@@ -28,7 +28,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     return { store, leader, maintenance: store.maintenance }
   }
 
-  test('only the exact scope and token replace or delete a lease', async (t) => {
+  test('a lease is replaced or deleted only if both scope and token match', async (t) => {
     const { store, leader } = await begin(t)
     const similar = SIMILAR.map((other) => ({ ...lease('/a'), token: other, id: 'two' }))
     await leader.commit({ leasePuts: similar })
@@ -42,7 +42,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     assert.deepEqual(await store.leased?.(SCOPES), ['/b'])
   })
 
-  test('only the exact scope and token make a grant a retry', async (t) => {
+  test('a grant counts as a retry only if its id holds the current lease of the same scope', async (t) => {
     const { leader } = await begin(t)
     await leader.commit({ leaseDeletes: [lease('/a')] })
     assert.equal((await leader.raise('/a', terms('one'))).mark, token('1.6'))
@@ -50,7 +50,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     assert.equal((await leader.raise('/b', terms('one'))).mark, token('2.6'))
   })
 
-  test('only the exact scope has its token returned or spent', async (t) => {
+  test('returning or spending a token affects no other scope', async (t) => {
     const { leader } = await begin(t)
     const isSpent = async (scope: string, spentBy: string) =>
       (await leader.raise(scope, MARK, { spentBy })).spent
@@ -60,7 +60,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     assert.equal(await isSpent('/b', 'y'), true)
   })
 
-  test('only the exact scope and token are pruned, with their lease and last grant', async (t) => {
+  test('a prune deletes a mark, its lease and its last grant only if both scope and token match', async (t) => {
     const { store, leader, maintenance } = await begin(t)
     const mark = token('2.5')
     for (const scope of SCOPES) await leader.raise(scope, mark, EXTERNAL)
@@ -83,7 +83,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     ])
   })
 
-  test('only the exact scope and token are reset, and only that lease is deleted', async (t) => {
+  test("a reset lowers a mark only if both scope and token match, and deletes only that scope's lease", async (t) => {
     const { store, leader, maintenance } = await begin(t)
     const mark = token('2.5')
     for (const scope of SCOPES) await leader.raise(scope, mark, EXTERNAL)
@@ -96,7 +96,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     assert.deepEqual(await marksIn(store), ['/a 1.6 after 1.6', '/b 2.5 after 1.5'])
   })
 
-  test('the last grant of a scope rises with each lease, and outlasts it', async (t) => {
+  test('the last grant of a scope rises with each lease, and remains after the lease is deleted', async (t) => {
     const { store, leader } = await begin(t)
     await leader.raise('/a', token('2.5'), EXTERNAL)
     await leader.raise('/a', terms('two'), GRANTED)
@@ -112,7 +112,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     assert.deepEqual(await marksIn(store), ['/a 2.5 after 2.5', '/b 1.5 after 1.5'])
   })
 
-  test('each change finds a scope, an id and a spender that have control characters', async (t) => {
+  test('store operations handle control characters in scopes, lease ids and spender ids', async (t) => {
     const store = await open(t)
     const { maintenance } = store
     const leader = await join(store)
@@ -138,7 +138,7 @@ export function conditionsContract(open: (t: TestContext) => Promise<Store>): vo
     assert.equal(await maintenance.prune([{ scope, mark: to }], to), 1)
   })
 
-  test('a pruned mark of 0 is stale', async (t) => {
+  test('an issue floor of 0 makes the token 0 stale in a scope without a mark', async (t) => {
     const store = await open(t)
     const leader = await join(store)
     await store.maintenance.prune([], token('0'))

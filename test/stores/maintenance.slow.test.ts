@@ -28,7 +28,7 @@ describe('in SQLite', () => {
   maintenanceContract(openSqlite)
   pruneBelowContract(openSqlite)
 
-  test('keeps the marks of a crashed run until that is evicted', async (t) => {
+  test('a prune of an SQLite store keeps the marks that a crashed run used, until the run is evicted', async (t) => {
     const file = path.join(await temporaryFolder(t), 'fence.db')
     const crashed = await openSqlite(t, file)
     await (await join(crashed)).raise('/a', token('1'), { by: '{"holder":"w"}' })

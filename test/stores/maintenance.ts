@@ -65,7 +65,7 @@ export async function openSqlite(t: TestContext, file?: string): Promise<SqliteS
 
 /** `open` returns an empty store, and closes it after the test. */
 export function maintenanceContract(open: (t: TestContext) => Store | Promise<Store>): void {
-  test('prunes only marks that leases issued, without a lease or a presence', async (t) => {
+  test('a prune deletes only marks that leases issued, in scopes without a lease or a presence', async (t) => {
     const store = await open(t)
     const leader = await join(store)
     for (const scope of ['/a/done', '/a/present', '/a/overwritten', '/a/released', '/b'])
@@ -124,7 +124,7 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
     assert.equal((await store.maintenance.status()).issueFloor, 5n)
   })
 
-  test('keeps a mark that came into use after it was selected', async (t) => {
+  test('a prune keeps a mark that came into use after it was selected', async (t) => {
     const store = await open(t)
     const leader = await join(store)
     const marks = ['/risen', '/present', '/leased'].map((scope) => ({ scope, mark: token('1') }))
@@ -137,7 +137,7 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
     assert.equal(await store.maintenance.prune(marks, token('1')), 0)
   })
 
-  test('scans and prunes every scope once, over several pages', async (t) => {
+  test('a scan and a prune visit every scope under the prefix once, over several pages', async (t) => {
     const store = await open(t)
     const leader = await join(store)
     const names = ['/j/', '/j/é', '/j/😀/', '/j/\0%_', `/j/${'long'.repeat(500)}`]
@@ -156,7 +156,7 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
     assert.equal(await store.count(), 2)
   })
 
-  test('a reset lowers a mark, but never below a lease', async (t) => {
+  test('a reset lowers a mark, but not below the token of the last lease', async (t) => {
     const store = await open(t)
     const leader = await join(store)
     await finish(leader, '/once-leased', 3)
@@ -202,7 +202,7 @@ export function maintenanceContract(open: (t: TestContext) => Store | Promise<St
 export function sharedMaintenanceContract(open: (t: TestContext) => SharedStore): void {
   maintenanceContract(open)
 
-  test('refuses to prune while an older version has a session', async (t) => {
+  test('a prune is refused while an older version has a session', async (t) => {
     const store = open(t)
     await finish(await join(store), '/a')
     const older = await join(store, '{"silenceMs":300}')
@@ -229,7 +229,7 @@ export function sharedMaintenanceContract(open: (t: TestContext) => SharedStore)
     await assert.rejects(resetTo(store, '/a', '1.5'), /below 2\.0/)
   })
 
-  test('a migration carries the lowest generation, and tells a running replica', async (t) => {
+  test("a migration copies the lowest generation, and flags a running replica's older presence as wanted", async (t) => {
     const [file, store] = [path.join(await temporaryFolder(t), 'fence.db'), open(t)]
     await resumeFile({ path: file, create: true, generation: 2n, silenceMs: 0 }, ignore)
     const running = await join(store)
@@ -262,7 +262,7 @@ export function sharedMaintenanceContract(open: (t: TestContext) => SharedStore)
       assert.equal((await replica.raise(scope, token('1.9'))).mark, token('2.0'))
   })
 
-  test('a reset refuses a running replica, and waits out a dead one', async (t) => {
+  test('a reset is refused while a replica is running, and evicts a dead replica after its silence limit', async (t) => {
     const store = open(t)
     const other = await join(store)
     await other.raise('/a', token('99'), EXTERNAL)

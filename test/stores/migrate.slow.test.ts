@@ -8,7 +8,7 @@ import { withCalls } from '../support/store.ts'
 import { token, join, fill, marksIn, leasesIn, ignore, run } from './migration.ts'
 
 describe('a migration between stores', () => {
-  test('copies marks and leases, and changes nothing when it is repeated', async () => {
+  test('a migration copies marks and leases, and changes nothing when it is repeated', async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     const marks = Object.fromEntries(Array.from({ length: 250 }, (_, i) => [`/jobs/${i}`, `${i}`]))
     await fill(from, { ...marks, '/é%\0/x': '3.7' })
@@ -33,7 +33,7 @@ describe('a migration between stores', () => {
     assert.deepEqual([await to.list('', undefined, 1_000), await leasesIn(to)], before)
   })
 
-  test('lowers no mark, and leaves a lease alone that is there already', async () => {
+  test('a migration lowers no mark, and keeps a lease that the target already has', async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5', '/b': '5' })
     await fill(to, { '/a': '6', '/b': '4' })
@@ -49,7 +49,7 @@ describe('a migration between stores', () => {
     assert.deepEqual(await leasesIn(to), there)
   })
 
-  test('carries the sealing key over, so that the tokens of the leases still pass', async () => {
+  test('a migration copies the sealing key, so that the tokens of the leases still pass', async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, {})
     const key = await from.sealingKey(randomBytes(32))
@@ -57,7 +57,7 @@ describe('a migration between stores', () => {
     assert.deepEqual(await to.sealingKey(randomBytes(32)), key)
   })
 
-  test('leaves a sealing key alone that is there, and counts the leases whose tokens no longer pass', async () => {
+  test("a migration keeps the target's sealing key, and counts the leases whose tokens no longer pass", async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     const before = await join(from, 'before')
     await before.raise('/old', token('3'))
@@ -75,7 +75,7 @@ describe('a migration between stores', () => {
     assert.deepEqual(await to.sealingKey(randomBytes(32)), key)
   })
 
-  test('leaves nothing behind that a newer owner would wait for, also if a try was interrupted', async () => {
+  test('a migration leaves no session or presence in the target, even after an interrupted attempt', async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     let isCut = true
@@ -91,7 +91,7 @@ describe('a migration between stores', () => {
     assert.deepEqual([raised[0]?.older, sessions], [false, []])
   })
 
-  test('all tokens count as spent', async () => {
+  test('the token of a migrated mark counts as spent', async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     await migrate(from, to, 0, ignore)
@@ -99,7 +99,7 @@ describe('a migration between stores', () => {
     assert.equal(raised[0]?.spent, true)
   })
 
-  test('copies no leases while a replica grants them there', async () => {
+  test('a migration copies no leases while a replica is the leader of the target', async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     await (await join(to, 'replica')).commit({ leads: { over: undefined } })
@@ -113,7 +113,7 @@ describe('a migration between stores', () => {
     assert.deepEqual(await leasesIn(to), [])
   })
 
-  test('goes on after a commit without a response, and not after a refusal', async () => {
+  test('a migration continues after a commit without a response, and fails after a refused commit', async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     let commits = 0
@@ -128,7 +128,7 @@ describe('a migration between stores', () => {
     await assert.rejects(migrate(from, to, 0, ignore), /store resume/)
   })
 
-  test('waits until writes have settled that a crash of the old proxy has left behind', async () => {
+  test('a migration waits for the writes of a crashed proxy to settle', async () => {
     const [from, to] = [new MemoryStore(), new MemoryStore()]
     await fill(from, { '/a': '5' })
     const crashed = await join(from, 'crashed')
@@ -150,7 +150,7 @@ function withCommit(store: MemoryStore, commit: Store['commit']): MemoryStore {
 }
 
 describe('the command store', () => {
-  test('explains what is wrong with its arguments, and that the store is unavailable', async (t) => {
+  test('store migrate and store resume explain wrong arguments and an unavailable store', async (t) => {
     const unreachable = { type: 'etcd', endpoints: ['http://127.0.0.1:1'] }
     const wrong: [object, string[], number, RegExp][] = [
       [unreachable, ['migrate'], 2, /--from <file>' not specified/],

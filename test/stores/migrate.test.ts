@@ -19,7 +19,7 @@ async function prunedStore(): Promise<MemoryStore> {
   return store
 }
 
-test("the target's marks up to the issue floor rise above it, unless the source has their scope", async () => {
+test("a migration raises the target's marks above the source's issue floor, unless the source has their scope", async () => {
   const to = new MemoryStore()
   await fill(to, { '/above': '9', '/at': '5', '/below': '4', '/kept': '1' })
   await migrate(await prunedStore(), to, 0, ignore)
@@ -27,14 +27,14 @@ test("the target's marks up to the issue floor rise above it, unless the source 
   assert.deepEqual(await marksIn(to), marks)
 })
 
-test('a pruned store is not copied to one that an older version uses', async () => {
+test('a migration refuses to copy a pruned store to a target that an older version uses', async () => {
   const to = new MemoryStore()
   await join(to, '{"silenceMs":300}')
   await assert.rejects(migrate(await prunedStore(), to, 0, ignore), /older version/)
   assert.deepEqual([await marksIn(to), (await to.inspect()).sessions.length], [{}, 1])
 })
 
-test('a running replica keeps its session, and newer owners still wait for its writes', async () => {
+test('a migration keeps the session of a running replica, so newer owners still wait for its writes', async () => {
   const [from, to] = [new MemoryStore(), new MemoryStore()]
   await fill(from, { '/a': '6' })
   await (await join(to)).raise('/a', token('5'))
@@ -42,7 +42,7 @@ test('a running replica keeps its session, and newer owners still wait for its w
   assert.equal((await (await join(to)).raise('/a', token('6'))).older, true)
 })
 
-test('all leases are copied, over several pages', async () => {
+test('a migration copies all leases, over several pages', async () => {
   const [from, to] = [new MemoryStore(), new MemoryStore()]
   const leader = await join(from)
   for (let i = 0; i <= to.maxRaises; i++)
@@ -52,7 +52,7 @@ test('all leases are copied, over several pages', async () => {
   assert.deepEqual(await leasesIn(to), await leasesIn(from))
 })
 
-test('no mark is copied before the longest settle time of the crashed runs is over', async () => {
+test('a migration copies no mark before the longest settle time of the crashed runs is over', async () => {
   const [from, to] = [new MemoryStore(), new MemoryStore()]
   await fill(from, {})
   for (const silenceMs of [1, 1_200, 2]) await join(from, JSON.stringify({ silenceMs }))

@@ -94,7 +94,7 @@ export function presencesContract(open: Open, embedded: boolean): void {
 
   if (embedded) return
 
-  test('a raise waits for each of many sessions, and each is told', async (t) => {
+  test('a raise reports each of many sessions with older writes, and flags their presences as wanted', async (t) => {
     const join = await begin(t, open, embedded)
     const scope = '/\0\x01\x02'
     const older: Replica[] = []
@@ -113,7 +113,7 @@ export function presencesContract(open: Open, embedded: boolean): void {
     assert.equal(await waits(owner, scope, '1.6'), false)
   })
 
-  test('a lease waits for the older writes of a session that its leader has not seen yet', async (t) => {
+  test('a grant reports the older writes of a session that the leader has not seen yet', async (t) => {
     const join = await begin(t, open, embedded)
     const leader = await join('leader')
     await leader.commit({ leads: { over: undefined } })

@@ -86,7 +86,7 @@ async function stepUntil(
 
 /** `open` returns an empty store, and closes it after the test. */
 export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Store>): void {
-  test('the floor is the highest old mark below the given token, and is itself stale', async (t) => {
+  test('a prune below a token sets the issue floor to the highest old mark under it, and that floor is itself stale', async (t) => {
     const store = await open(t)
     const old = { '/a/1': '10', '/a/2': '20', '/a/3': '30', '/b': '5', backup: '25' }
     const { replica, run, scopes } = await stage(t, store, old, { '/a/4': '40' })
@@ -116,7 +116,7 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     assert.equal(await scopes(), '/a/4 /c')
   })
 
-  test('the floor stays below a mark that rose, a recorded write and a presence, in any scope', async (t) => {
+  test('a prune keeps the issue floor below a recent mark, a recorded write and a presence, in any scope', async (t) => {
     const old = { '/a/1': '10', '/a/2': '20', '/a/3': '30', '/a/4': '40', leader: '25' }
     const { replica, recorded, run } = await stage(t, await open(t), old, { slow: '35' })
     const choose = async () => {
@@ -131,14 +131,14 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     assert.ok(Number((await run('99', { prefix: '/a/' })).issueFloor) < 20)
   })
 
-  test('a counter for each scope gets no floor', async (t) => {
+  test('a prune deletes nothing and sets no issue floor if each scope has its own token counter', async (t) => {
     const store = await open(t)
     const { run } = await stage(t, store, { '/a/1': '1', '/a/2': '7' }, { '/a/3': '1' })
     assert.equal((await run('8')).pruned, 0)
     assert.equal((await store.maintenance.status()).issueFloor, undefined)
   })
 
-  test('with JOB.N, finished jobs go, and the oldest unfinished one can begin', async (t) => {
+  test('with JOB.N tokens, a prune deletes finished jobs, and the oldest unfinished job can still begin', async (t) => {
     const old = { '/a/8': '8.3', '/a/9': '9.1', '/a/11': '11.2' }
     const { replica, run, scopes } = await stage(t, await open(t), old, { '/a/12': '12.1' })
     assert.equal((await run('10.0')).issueFloor, '9.1')
@@ -146,12 +146,12 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     assert.equal((await replica.raise('/a/10', token('10.1'))).mark, token('10.1'))
   })
 
-  test('the floor keeps its margin to token.max', async (t) => {
+  test('a prune keeps a margin between the issue floor and token.max', async (t) => {
     const { run } = await stage(t, await open(t), { '/a/1': '400', '/a/2': '900' })
     assert.equal((await run('1000', { maxToken: '1000' })).issueFloor, '400')
   })
 
-  test('an earlier floor stays, but does not make a mark in use deletable', async (t) => {
+  test('a prune keeps the earlier issue floor, but does not delete a mark below it that is in use', async (t) => {
     const old = { '/a/1': '50', done: '5', leader: '10' }
     const { recorded, run, scopes } = await stage(t, await open(t), old)
     await run('99', { prefix: '/a/' })
@@ -162,7 +162,7 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     await assert.rejects(run('99'), /no scope that got its first mark/)
   })
 
-  test('a write during or after the first pass lowers the floor', async (t) => {
+  test('a write during or after the first pass of a prune lowers the issue floor that the prune chooses', async (t) => {
     const old = { '/a/1': '10', '/a/2': '20', '/a/3': '30' }
     const { recorded, begin, scopes } = await stage(t, await open(t), old)
     const steps = await begin('99')
@@ -176,7 +176,7 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     assert.equal(await scopes(), '/a/2 /a/3')
   })
 
-  test('nothing is deleted if a history fails after the first pass', async (t) => {
+  test('a prune deletes nothing if a history becomes unreadable after the first pass', async (t) => {
     const { histories, begin, scopes } = await stage(t, await open(t), { '/a/1': '10' })
     const steps = await begin('99')
     await stepUntil(steps, ({ scanned }) => scanned === 1)
@@ -187,7 +187,7 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
     assert.equal(await scopes(), '/a/1')
   })
 
-  test('the first batch raises the floor for all, and an interrupted prune can be repeated', async (t) => {
+  test('the first batch of a prune raises the issue floor for all batches, and an interrupted prune can be repeated', async (t) => {
     const store = await open(t)
     const count = SCAN_PAGE + 50
     const old = Array.from({ length: count }, (_, i) => [`/a/${1000 + i}`, `${i + 1}`] as const)
@@ -204,7 +204,7 @@ export function pruneBelowContract(open: (t: TestContext) => Store | Promise<Sto
 export function sharedPruneBelowContract(open: (t: TestContext) => SharedStore): void {
   pruneBelowContract(open)
 
-  test('after a resume, a new scope counts as a first mark, and its floor is not that of a prune', async (t) => {
+  test("after a resume, a prune still recognizes a scope's first mark, and only the issue floor sets isImplied", async (t) => {
     const store = open(t)
     await join(store)
     await resumeNow(store, 1n)

@@ -37,7 +37,7 @@ async function firstPass(t: TestContext, entries: readonly Entry[], floors: Floo
   return { choice, clock }
 }
 
-test('the uses and the gaps of the whole period count, and no earlier ones', async (t) => {
+test('the choice of the issue floor considers the uses and history gaps of the whole period, and no earlier ones', async (t) => {
   const { choice } = await firstPass(t, [FIRST_MARK, use('10', SINCE - 1), use('30', SINCE)])
   assert.deepEqual(choice.describe(), {
     limitedBy: { scope: '/used', token: '30' },
@@ -45,7 +45,7 @@ test('the uses and the gaps of the whole period count, and no earlier ones', asy
   })
 })
 
-test('a later read finds the entry of a replica whose clock is behind', async (t) => {
+test('the choice of the issue floor finds a late history entry of a replica whose clock is behind', async (t) => {
   const entries = [FIRST_MARK]
   const { choice, clock } = await firstPass(t, entries)
   assert.equal(choice.floor, token('50'))
@@ -55,7 +55,7 @@ test('a later read finds the entry of a replica whose clock is behind', async (t
   assert.equal(choice.floor, token('49'))
 })
 
-test('the histories are read again after the clock was set back', async (t) => {
+test('the choice of the issue floor reads the histories again after the clock was set back', async (t) => {
   const entries = [FIRST_MARK]
   const { choice, clock } = await firstPass(t, entries)
   clock.now -= 10_000
@@ -64,7 +64,7 @@ test('the histories are read again after the clock was set back', async (t) => {
   assert.equal(choice.floor, token('29'))
 })
 
-test('there is no floor while the token 0 is in use', async (t) => {
+test('a prune chooses no issue floor while the token 0 is in use', async (t) => {
   const entries = [FIRST_MARK]
   const { choice, clock } = await firstPass(t, entries)
   entries.push(use('0', (clock.now += 5_000)))
@@ -72,12 +72,12 @@ test('there is no floor while the token 0 is in use', async (t) => {
   assert.equal(choice.floor, undefined)
 })
 
-test('neither a write nor a takeover shows which tokens new scopes get', async (t) => {
+test("a prune is refused if the histories show only writes and takeovers, and no scope's first mark", async (t) => {
   const entries = [use('90', NOW), { ...FIRST_MARK, from: token('80') }]
   await assert.rejects(firstPass(t, entries), /no scope that got its first mark/)
 })
 
-test('a first mark from before a resume still counts', async (t) => {
+test("the choice of the issue floor accepts a scope's first mark from before a resume", async (t) => {
   const { choice } = await firstPass(t, [FIRST_MARK], { floor: token('0') })
   assert.equal(choice.floor, token('50'))
 })

@@ -7,7 +7,7 @@ import { MemoryStore } from '../core/store/memory.ts'
 import { marksIn } from './migration.ts'
 import { token } from './session.ts'
 
-test('the floor is the highest pruned mark, wherever that is in its batch', async () => {
+test('a prune sets the issue floor to the highest pruned mark, wherever that mark is in its batch', async () => {
   const store = new MemoryStore()
   const leader = await join(store)
   for (const [scope, leases] of Object.entries({ '/a': 1, '/b': 5, '/c': 2 }))
@@ -16,7 +16,7 @@ test('the floor is the highest pruned mark, wherever that is in its batch', asyn
   assert.equal((await store.maintenance.status()).issueFloor, token('5'))
 })
 
-test('a mark that was in use when the floor was chosen stays, even if it is unused by then', async (t) => {
+test('a prune keeps a mark that was in use when the issue floor was chosen, even if it becomes unused', async (t) => {
   const store = new MemoryStore()
   const leader = await join(store)
   await finish(leader, '/done')
@@ -31,7 +31,7 @@ test('a mark that was in use when the floor was chosen stays, even if it is unus
   assert.deepEqual(await marksIn(store), { '/present': '5' })
 })
 
-test('a mark that was raised by hand counts as issued only if it is the token after the last lease', async () => {
+test('a prune deletes a mark that was raised by hand only if it is the token after the last lease', async () => {
   const store = new MemoryStore()
   const leader = await join(store)
   for (const [scope, to] of Object.entries({ '/released': '2', '/raised': '3' })) {

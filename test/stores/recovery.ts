@@ -7,7 +7,7 @@ import { compareBytes, raise, resumeNow, terms, token } from './session.ts'
 
 /** `open` returns an empty store. */
 export function recoveryContract(open: (t: TestContext) => Promise<SharedStore>): void {
-  test('an inspection has the metadata and the last commit of each session that is not evicted', async (t) => {
+  test('inspecting a store returns the metadata and the last commit number of each session that is not evicted', async (t) => {
     const store = await open(t)
     const [a, b, ended] = [await join(store, 'a\0'), await join(store, 'b'), await join(store)]
     await b.commit({ metadata: 'changed' })
@@ -40,7 +40,7 @@ export function recoveryContract(open: (t: TestContext) => Promise<SharedStore>)
     assert.deepEqual(await state(), [token('2.0'), token('2.5'), true])
   })
 
-  test('a halt puts a lost floor back, and lowers none', async (t) => {
+  test('a halt restores a lost floor, and does not lower an existing one', async (t) => {
     const store = await open(t)
     assert.equal((await store.inspect()).floor, undefined)
     for (const floor of [token('2.0'), token('1.0'), undefined]) {
@@ -88,7 +88,7 @@ export function recoveryContract(open: (t: TestContext) => Promise<SharedStore>)
     assert.equal((await (await join(store)).raise('/joined', token('2.1'))).older, true)
   })
 
-  test('a session leaves a scope also if it raises to a token of an earlier generation', async (t) => {
+  test('a commit deletes a presence even if its raise in that scope is below the floor of a resume', async (t) => {
     const store = await open(t)
     await resumeNow(store, 2n)
     const [a, b] = [await join(store), await join(store)]

@@ -34,7 +34,7 @@ test('a reset to the mark itself does not make a spent token usable again', asyn
   assert.equal((await second.raise('/a', token('5'), { spentBy: 'second' })).spent, true)
 })
 
-test('a grant that only the history knows limits this reset, and later ones', async () => {
+test('a reset cannot go below a grant that only the history records, and neither can later resets', async () => {
   const store = await wronglyRaised()
   const known = { lastGrant: token('5') }
   await assert.rejects(resetTo(store, '/a', '4', known), /granted for the token 5\./)
@@ -42,7 +42,7 @@ test('a grant that only the history knows limits this reset, and later ones', as
   await assert.rejects(resetTo(store, '/a', '4'), /granted for the token 5\./)
 })
 
-test('the first token of a resumed generation is the lowest mark', async () => {
+test('a reset cannot go below the first token of a resumed generation', async () => {
   const store = await wronglyRaised()
   await resumeNow(store, 2n)
   await assert.rejects(resetTo(store, '/a', '1.9'), /below 2\.0/)
@@ -62,7 +62,7 @@ for (const [when, isTime] of [
   ['during the wait', ({ number }: Commit) => number === 2n],
   ['after the wait', ({ evicts }: Commit) => evicts.length > 0],
 ] as const) {
-  test(`a proxy that starts ${when} prevents the reset`, async () => {
+  test(`a proxy that starts ${when} for old sessions prevents a reset`, async () => {
     const store = await wronglyRaised()
     await join(store, '{"silenceMs":1}')
     let hasStarted = false

@@ -33,13 +33,13 @@ test('a resume succeeds if it cannot read the marks, and says so', async () => {
   assert.equal((await store.inspect()).isHalted, false)
 })
 
-test('a resume is repeated if a replica restores its generation during the wait', async () => {
+test('a resume reports itself as repeated if a replica restores the same generation during the wait', async () => {
   const store = new MemoryStore()
   const restoreFloor = () => void store.halt('marks are lost', token('2.0'))
   assert.equal((await resume(store, REQUEST, restoreFloor)).isRepeated, true)
 })
 
-test('a resume is not repeated if the first was interrupted during its wait', async () => {
+test('a resume does not report itself as repeated if the first attempt was interrupted during its wait', async () => {
   const store = new MemoryStore()
   const interrupt = () => assert.fail('interrupted')
   await assert.rejects(resume(store, REQUEST, interrupt), /interrupted/)
@@ -83,7 +83,7 @@ for (const [who, about] of [
   })
 }
 
-test('a store that is halted, or that a replica halts meanwhile, is not watched any longer', async () => {
+test('a resume stops watching for running replicas once the store is halted', async () => {
   for (const nth of [1, 2]) {
     const store = new MemoryStore()
     const replica = await replicaOf(store, { sessionTtlMs: 60_000 })
@@ -93,7 +93,7 @@ test('a store that is halted, or that a replica halts meanwhile, is not watched 
   }
 })
 
-test('a replica that opens its session just before the halt is waited for', async () => {
+test('a resume waits for a replica that opens its session just before the halt', async () => {
   const store = new MemoryStore()
   const halt = store.halt.bind(store)
   store.halt = () => replicaOf(store, { silenceMs: 20 }).then(() => halt())
@@ -102,7 +102,7 @@ test('a replica that opens its session just before the halt is waited for', asyn
   assert.match(said.join(), /waits 20ms/)
 })
 
-test('the marker of an unfinished migration does not change the wait', async () => {
+test('the marker of an unfinished migration does not lengthen the wait of a resume', async () => {
   const store = new MemoryStore()
   const marker = { marks: '0'.repeat(16), migrates: '0'.repeat(16) }
   await join(store, formatCommandInfo('store migrate', MARKER_SILENCE_MS, marker))

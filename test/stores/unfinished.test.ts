@@ -24,7 +24,7 @@ async function interruptMigration(to: MemoryStore): Promise<MemoryStore> {
   return from
 }
 
-test('a replica that was running before refuses writes once the migration has stalled', async () => {
+test('a running replica refuses writes once a migration into its store has stalled', async () => {
   const [store, clock] = [new MemoryStore(), new ManualClock()]
   const pass = async (ms: number) => {
     for (let passed = 0; passed < ms; passed += 100) {
@@ -47,7 +47,7 @@ test('a replica that was running before refuses writes once the migration has st
   assert.equal(replica.isValid, true)
 })
 
-test('a replica that starts afterwards opens no session', async () => {
+test('a replica that starts after an interrupted migration opens no session', async () => {
   const store = new MemoryStore()
   await interruptMigration(store)
   const quiet = { committed: ignore, failed: ignore, lapsed: ignore, recovered: ignore }
@@ -60,7 +60,7 @@ test('a replica that starts afterwards opens no session', async () => {
   assert.equal((await store.inspect()).sessions.length, 1)
 })
 
-test('the migration of another store does not finish it', async () => {
+test('an unfinished migration is not completed by migrating a different store', async () => {
   const [store, other] = [new MemoryStore(), new MemoryStore()]
   const from = await interruptMigration(store)
   await fill(other, { '/b': '1' })
@@ -69,7 +69,7 @@ test('the migration of another store does not finish it', async () => {
   assert.deepEqual(await marksIn(store), { '/a': '42', '/b': '1', '/leased': '1' })
 })
 
-test('the first attempt keeps blocking until the second has copied every mark', async () => {
+test('the session of an interrupted migration remains until the next attempt has copied every mark', async () => {
   const store = new MemoryStore()
   const from = await interruptMigration(store)
   const [first] = (await store.inspect()).sessions
@@ -89,7 +89,7 @@ test('the first attempt keeps blocking until the second has copied every mark', 
   assert.deepEqual((await store.inspect()).sessions, [])
 })
 
-test('a copy of the source finishes it, although it gets another sealing key', async () => {
+test('an unfinished migration can be completed from a copy of the source with another sealing key', async () => {
   const [store, copy] = [new MemoryStore(), new MemoryStore()]
   await interruptMigration(store)
   await fill(copy, { '/a': '42' })
@@ -97,7 +97,7 @@ test('a copy of the source finishes it, although it gets another sealing key', a
   assert.deepEqual((await store.inspect()).sessions, [])
 })
 
-test('the source finishes it, although the old proxy has raised a mark since', async () => {
+test('an unfinished migration can be completed after the old proxy has raised a mark in the source', async () => {
   const store = new MemoryStore()
   const from = await interruptMigration(store)
   await fill(from, { '/a': '43' })
@@ -105,7 +105,7 @@ test('the source finishes it, although the old proxy has raised a mark since', a
   assert.equal((await marksIn(store))['/a'], '43')
 })
 
-test('a reset refuses it, and a resume gives it up', async () => {
+test('an unfinished migration makes a reset fail, and a resume abandons the migration', async () => {
   const store = new MemoryStore()
   await interruptMigration(store)
   await assert.rejects(resetTo(store, '/a', '5'), /store migrate --from/)

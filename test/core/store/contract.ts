@@ -101,7 +101,7 @@ export function storeContract(
   const emptyStore = async (t: TestContext) => (await connector(t))()
 
   describe(`a store: ${store}`, () => {
-    test('a scope without a mark takes any token, 0 too, and has it as its mark', async (t) => {
+    test('a raise in a scope without a mark stores any token as the mark, including 0', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       assert.equal(await a.store.read(scope), undefined)
@@ -117,7 +117,7 @@ export function storeContract(
       assert.ok(row.raisedAt >= before - 1 && row.raisedAt <= Date.now() + 1, 'raised just now')
     })
 
-    test('a higher token raises the mark and learns the earlier one; a lower or equal one changes nothing', async (t) => {
+    test('a raise to a higher token stores it and returns the previous mark; a lower or equal token changes nothing', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       await a.raise(scope, token('41'))
@@ -129,7 +129,7 @@ export function storeContract(
       assert.deepEqual(await a.store.read(scope), row)
     })
 
-    test('a raise that only joins leaves a lower mark, or none, as it is', async (t) => {
+    test('a raise with rises: false neither raises nor creates a mark', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const joins = { rises: false }
@@ -142,7 +142,7 @@ export function storeContract(
       assert.equal((await a.store.read(scope))?.mark, token('5'))
     })
 
-    test('a mark says who has raised it: not who joined it, and nobody if the last raise did not say it', async (t) => {
+    test('a mark records only the raiser given by the raise that stored it, if any', async (t) => {
       const { scope, a } = await lead(t)
       const other = `${scope}/2`
       const raisers = async () => {
@@ -179,7 +179,7 @@ export function storeContract(
       }
     })
 
-    test('one commit takes as many raises as the store says, and responds in their order', async (t) => {
+    test('a commit accepts maxRaises raises, and returns their results in order', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const scopes = Array.from(
@@ -199,7 +199,7 @@ export function storeContract(
       assert.equal((await a.store.list(`${scope}/`, undefined, 1000)).length, scopes.length)
     })
 
-    test('what a session has left behind stays until the next one evicts it', async (t) => {
+    test('the presences of an earlier session remain until another session evicts it', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       await a.commit({ raises: [raise(scope, token('5')), raise(`${scope}/2`, token('5'))] })
@@ -229,7 +229,7 @@ export function storeContract(
       assert.equal(await issued('7.41'), '7.42')
     })
 
-    test('no lease is issued in a scope that has used up its tokens; what shares the commit is done', async (t) => {
+    test('a scope that has run out of tokens gets no lease, and the rest of the commit is applied', async (t) => {
       const { scope, a } = await lead(t)
       await a.raise(scope, LAST)
       const { raised: responses } = await a.commit({
@@ -240,7 +240,7 @@ export function storeContract(
       assert.deepEqual(await leasesOf(a, scope), [['two', '1']])
     })
 
-    test('a lease that is asked for again by its id has the same token, until the mark is another', async (t) => {
+    test('a repeated grant with the same lease id returns the same token, until the mark rises or the lease is deleted', async (t) => {
       const { scope, a } = await lead(t)
       await a.raise(scope, terms('one'))
       assert.deepEqual(await a.raise(scope, terms('one')), raised('1', '1'))
@@ -273,7 +273,7 @@ export function storeContract(
       assert.deepEqual(await leasesOf(a, scope), [['one', '1']])
     })
 
-    test('the lease of one scope is found by its name, until it is forgotten or a higher mark ends it', async (t) => {
+    test('a store returns the lease of a scope until the lease is deleted or a higher mark ends it', async (t) => {
       const { scope, a } = await lead(t)
       assert.equal(await a.store.lease(scope), undefined)
       await a.commit({ raises: [raise(scope, terms('one')), raise(`${scope}/2`, terms('two'))] })
@@ -292,7 +292,7 @@ export function storeContract(
       assert.equal(await a.store.lease(`${scope}/2`), undefined)
     })
 
-    test('a new lease has a sealed token, and one that is written as it is stays without a seal', async (t) => {
+    test('a granted lease is sealed, and a lease that is put with sealed: false stays unsealed', async (t) => {
       const { scope, a } = await lead(t)
       const isSealed = async () => (await a.store.lease(scope))?.sealed
       await a.raise(scope, terms('one'))
@@ -309,7 +309,7 @@ export function storeContract(
       assert.equal(await isSealed(), true, 'issued again')
     })
 
-    test('the first key that is offered seals tokens for everybody, from then on', async (t) => {
+    test('a store keeps the first sealing key that it is offered, and returns it to every session', async (t) => {
       const { join } = await begin(t)
       const a = await join()
       const sessions = embedded ? [a, a, a] : [a, await join(), await join()]
@@ -337,7 +337,7 @@ export function storeContract(
       assert.deepEqual(abouts, ["second '\u{1f512}"])
     })
 
-    test('a lease is forgotten by its token only; its mark stays', async (t) => {
+    test('a lease is deleted only if its token matches, and its mark stays', async (t) => {
       const { scope, a } = await lead(t)
       await a.raise(scope, terms('one'))
       await a.raise(scope, terms('two'))
@@ -354,7 +354,7 @@ export function storeContract(
       assert.equal((await a.store.read(scope))?.mark, token('2'))
     })
 
-    test('a lease is written as it is, if its token is the mark', async (t) => {
+    test('a lease put is stored unchanged, but only if its token is the mark', async (t) => {
       const { scope, a } = await lead(t)
       const lease = (text: string, renewedAt: number): LeaseRow => ({
         ...terms('one'),
@@ -380,7 +380,7 @@ export function storeContract(
       assert.deepEqual(await kept(), [], 'renewed, and then released')
     })
 
-    test('a token is spent once: asked again by the same name it is not, by another it is', async (t) => {
+    test('a token is spent under one id, and is reported as spent only to raises without that id', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const spent = async (text: string, spentBy?: string) =>
@@ -398,7 +398,7 @@ export function storeContract(
       assert.equal(await spent('3', 'x'), false, 'a raise without a name spends nothing')
     })
 
-    test('a token is given back by the name that has spent it', async (t) => {
+    test('a spent token can be returned only under the id that spent it', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const spend = async (spentBy: string, returns: Commit['returns'] = []) => {
@@ -473,7 +473,7 @@ export function storeContract(
       assert.deepEqual((await a.store.list(long, undefined, 9)).map(markOf), ['1', '2'])
     })
 
-    test('the list agrees with sorting and filtering, for any prefix, start and limit', async (t) => {
+    test('a list of marks matches the sorted and filtered scopes, for any prefix, start and limit', async (t) => {
       const { scope: base, join } = await begin(t)
       const a = await join()
       const text = fc.string({ unit: fc.constantFrom(...ODD_CHARACTERS), maxLength: 3 })
@@ -529,7 +529,7 @@ export function storeContract(
       assert.deepEqual((await a.store.leases(undefined, 2)).map(scopeOf), held.slice(0, 2))
     })
 
-    test('it knows how many scopes have a mark', async (t) => {
+    test('a store counts the scopes that have a mark', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const before = await a.store.count()
@@ -542,7 +542,7 @@ export function storeContract(
       else assert.equal(after - before, 3)
     })
 
-    test('a closed store rejects, and can be closed again', async (t) => {
+    test('a closed store rejects calls, and can be closed again', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       await a.store.close()
@@ -599,7 +599,7 @@ export function storeContract(
       assert.deepEqual(await a.raise(scope, token('6')), raised('6', '5'))
     })
 
-    test('a session that the store does not know is lost', async (t) => {
+    test('a commit of a session that the store does not know is refused as lost', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const stranger = new Replica(a.store)
@@ -629,7 +629,7 @@ export function storeContract(
       assert.equal((await a.store.read(scope))?.mark, token('5'))
     })
 
-    test('sessions learn of one another: what each tells, and the number of its last commit', async (t) => {
+    test('a commit returns the metadata and the last commit number of the other sessions', async (t) => {
       const { join } = await begin(t)
       const [a, b] = [await join(), await join()]
       const told = ({ session, number }: Replica) => ({ session, number, about: 'about' })
@@ -640,7 +640,7 @@ export function storeContract(
       assert.deepEqual((await b.commit()).sessions, [])
     })
 
-    test('what a session tells anew is seen by every later commit, with all else that it commits', async (t) => {
+    test("a session's new metadata is applied with its commit, and every later commit sees it", async (t) => {
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       const abouts = async () => (await b.commit()).sessions.map(({ about }) => about)
@@ -660,7 +660,7 @@ export function storeContract(
       }
     })
 
-    test('a raise learns of older tokens elsewhere, and of none that are as new', async (t) => {
+    test('a raise reports the presences of other sessions only if their tokens are older', async (t) => {
       const { scope, join } = await begin(t)
       const [a, b, c] = [await join(), await join(), await join()]
       await a.raise(scope, token('5'))
@@ -672,7 +672,7 @@ export function storeContract(
       assert.deepEqual(await c.raise(scope, token('6')), raised('6', '6'))
     })
 
-    test('a session that is stale, or asked for a mark that does not exist, is not present', async (t) => {
+    test('a raise records no presence if its token is stale, or is not the mark and may not raise it', async (t) => {
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       await a.raise(scope, token('5'))
@@ -683,7 +683,7 @@ export function storeContract(
       assert.deepEqual(await a.raise(`${scope}/2`, token('7')), raised('7', undefined))
     })
 
-    test('a session that raises with older writes under way is present with these', async (t) => {
+    test("a session's presence keeps the oldest token that its raise declares as in flight", async (t) => {
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       await a.raise(scope, token('5'))
@@ -704,7 +704,7 @@ export function storeContract(
       assert.deepEqual(await b.raise(scope, token('7')), raised('7', '7', { older: true }))
     })
 
-    test('a session is wanted until it leaves, or has only newer writes', async (t) => {
+    test('a presence is wanted until it is deleted, or its oldest token reaches the mark', async (t) => {
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       const wanted = async (session: Replica, changes: Partial<Commit> = {}) =>
@@ -735,7 +735,7 @@ export function storeContract(
       assert.deepEqual(await wanted(a, { raises: [raise(scope, token('9'))] }), [], 'come back')
     })
 
-    test('a session leaves a scope before it raises there in the same commit', async (t) => {
+    test('a commit deletes a presence before it applies a raise in the same scope', async (t) => {
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       const both = (text: string) =>
@@ -747,7 +747,7 @@ export function storeContract(
       assert.deepEqual(await b.raise(scope, token('7')), raised('7', '7'), 'gone, and stale')
     })
 
-    test('a session is evicted by its number only, and with it go its presences', async (t) => {
+    test("an eviction applies only if the session's commit number matches, and removes its presences", async (t) => {
       const { scope, join } = await begin(t)
       const [a, b] = [await join(), await join()]
       await a.commit({ raises: [raise(scope, token('5')), raise(`${scope}/2`, token('5'))] })
@@ -844,7 +844,7 @@ export function storeContract(
       }
     })
 
-    test('a session becomes the leader where there is none, or over one that is silent or evicted', async (t) => {
+    test('a session becomes the leader if there is none, or if the leader is silent or evicted', async (t) => {
       const { scope, join, a } = await lead(t)
       const [b, c] = [await join(), await join()]
       const leads = async (session: Replica, over?: { session: string; number: bigint }) =>
@@ -868,7 +868,7 @@ export function storeContract(
       assert.equal((await a.commit({ evicts: [c], leads: { over: undefined } })).leader, a.session)
     })
 
-    test('sessions that commit at the same time agree on one order', async (t) => {
+    test('concurrent commits of several sessions take effect in one order', async (t) => {
       const { join } = await begin(t)
       const sessions = [await join(), await join(), await join(), await join()]
       const stores = sessions.map((session) => session.store)
@@ -876,7 +876,7 @@ export function storeContract(
       await holdsInRaces(stores)
     })
 
-    test('a halted record refuses every commit; when it resumes, older tokens are stale everywhere', async (t) => {
+    test('a halted store refuses every commit, and after a resume older generations are stale in every scope', async (t) => {
       const { scope, join, a: first } = await lead(t)
       let [a, b] = [first, await join()]
       await a.raise(`${scope}/0`, token('5'), { by: 'before' })

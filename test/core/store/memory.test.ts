@@ -29,7 +29,7 @@ class Liar extends MemoryStore {
 
 describe('the race of sessions finds a store', () => {
   const finds = (fault: string, store: MemoryStore, message: RegExp) =>
-    test(fault, async () => {
+    test(`the race check detects a store ${fault}`, async () => {
       await assert.rejects(holdsInRaces([store, store, store]), ({ cause }: Error) =>
         message.test(String(cause)),
       )

@@ -67,7 +67,7 @@ const FAULTS: Record<string, (stream: ServerHttp2Stream) => void> = {
 for (const scheme of ['http', 'https']) {
   describe(`over ${scheme}`, { concurrency: true }, () => {
     for (const [name, fault] of Object.entries(FAULTS)) {
-      test(`${name} is a store error`, async (t) => {
+      test(`the etcd store rejects with a StoreError if the ${scheme} server answers with ${name}`, async (t) => {
         const tls = scheme === 'https' ? await createEtcdTls(t) : undefined
         const pem = tls && { cert: await readFile(tls.cert), key: await readFile(tls.key) }
         const server = pem ? http2.createSecureServer(pem) : http2.createServer()
@@ -89,7 +89,7 @@ for (const scheme of ['http', 'https']) {
       })
     }
 
-    test('a server that speaks another protocol is a store error', async (t) => {
+    test(`the etcd store rejects with a StoreError if the ${scheme} server speaks another protocol`, async (t) => {
       const server = net.createServer((socket) =>
         socket.resume().end('HTTP/1.1 400 Bad Request\r\n\r\n'),
       )
@@ -100,7 +100,7 @@ for (const scheme of ['http', 'https']) {
       )
     })
 
-    test('closing the store closes connections whose handshake hangs', async (t) => {
+    test(`closing the etcd store closes ${scheme} connections whose handshake hangs`, async (t) => {
       const { port, sockets } = await listen(
         t,
         net.createServer((socket) => socket.resume()),
@@ -115,7 +115,7 @@ for (const scheme of ['http', 'https']) {
   })
 }
 
-test('a file that cannot be used is a store error that names its setting', async (t) => {
+test('the etcd store rejects an unusable password, TLS or Secret file with an error that names the setting', async (t) => {
   const { port } = await listen(t, net.createServer())
   const [folder, tls] = [await temporaryFolder(t), await createEtcdTls(t)]
   const [missing, empty] = [path.join(folder, 'missing'), path.join(folder, 'empty')]

@@ -25,7 +25,7 @@ async function failedLogin(t: TestContext, query: string, ...messages: Buffer[])
   return { error, received }
 }
 
-test('no password is sent by a method that the URL forbids', async (t) => {
+test('the PostgreSQL store sends no password by a method that the URL forbids', async (t) => {
   for (const query of ['channel_binding=require', 'require_auth=scram-sha-256']) {
     const { error, received } = await failedLogin(t, query, authentication(3))
     assert.ok(error.includes(query), error)
@@ -33,13 +33,13 @@ test('no password is sent by a method that the URL forbids', async (t) => {
   }
 })
 
-test('a server must complete the authentication that the URL requires', async (t) => {
+test('a PostgreSQL server must complete the authentication that the URL requires', async (t) => {
   const query = 'require_auth=scram-sha-256'
   assert.match((await failedLogin(t, query, READY)).error, /require_auth/)
   const skipped = [authentication(10, 'SCRAM-SHA-256\0\0'), authentication(0), READY]
   assert.match((await failedLogin(t, query, ...skipped)).error, /did not complete/)
 })
 
-test('a request for GSSAPI is a store error', async (t) => {
+test("a PostgreSQL server's request for GSSAPI is a store error", async (t) => {
   assert.match((await failedLogin(t, '', authentication(7))).error, /GSSAPI/)
 })

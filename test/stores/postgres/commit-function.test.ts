@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { COMMIT_SQL, commitSql } from '../../tools/commit-sql.ts'
 
-test('the SQL that is checked in is the current commit function', () => {
+test('commit.generated.sql matches the current PostgreSQL commit function', () => {
   assert.equal(
     readFileSync(COMMIT_SQL, 'utf8'),
     commitSql(),

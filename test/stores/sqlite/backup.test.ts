@@ -30,7 +30,7 @@ async function storeWith(marks: number): Promise<OpenFile> {
 }
 
 describe('a backup of an SQLite store in use', () => {
-  test('has every mark that was acknowledged before it began, while others rise all the time', async () => {
+  test('an SQLite backup contains every mark acknowledged before it began, while commits continue', async () => {
     const store = await storeWith(20_000)
     const copies = newFolder()
     let isDone = false
@@ -65,7 +65,7 @@ describe('a backup of an SQLite store in use', () => {
     await copy.close(true)
   })
 
-  test('of several at a time, each is done; one whose name is taken leaves that file alone', async () => {
+  test('concurrent SQLite backups succeed, except one whose file name is already taken', async () => {
     const store = await storeWith(1_000)
     const copies = newFolder()
     const names = ['a', 'b', 'a'].map((name) => join(copies, name))
@@ -80,7 +80,7 @@ describe('a backup of an SQLite store in use', () => {
     await store.close(true)
   })
 
-  test('without a folder it is refused with a clear message', async () => {
+  test('an SQLite backup into a missing folder is refused with a message that says to create it', async () => {
     const store = await storeWith(1_000)
     const path = join(folder, 'none', 'fence.db')
     await assert.rejects(store.backup(path), (error) => {
@@ -91,7 +91,7 @@ describe('a backup of an SQLite store in use', () => {
     await store.close(true)
   })
 
-  test('that fails because the store is closed meanwhile leaves nothing', async () => {
+  test('an SQLite backup that fails because the store is closed leaves no file', async () => {
     const store = await storeWith(20_000)
     const copies = newFolder()
     const backup = Promise.allSettled([store.backup(join(copies, 'fence.db'))])

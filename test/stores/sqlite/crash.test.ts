@@ -16,7 +16,7 @@ async function waiting(store: OpenFile, scope: string, ...tokens: string[]): Pro
   return found
 }
 
-test('the last presence in each scope decides', async () => {
+test('after a crash of an SQLite store, the last presence in each scope decides which tokens wait', async () => {
   const path = join(folder, 'presences.db')
   const first = await open(path)
   const withOlder = { oldest: token('5') }
@@ -42,7 +42,7 @@ test('the last presence in each scope decides', async () => {
   }
 })
 
-test('the time that a run has waited for an earlier one counts for that one only', async () => {
+test('an SQLite store records the time waited for one crashed run without changing that of another', async () => {
   const path = join(folder, 'runs.db')
   for (const about of ['first', 'second']) {
     const crashed = await open(path, { about })
@@ -57,7 +57,7 @@ test('the time that a run has waited for an earlier one counts for that one only
   assert.deepEqual((await open(path)).earlier, ['waited', 'second'])
 })
 
-test('a clean stop does not count for the run after it', async () => {
+test('an SQLite store reports the writes of a crashed run, even if the run before it stopped cleanly', async () => {
   const path = join(folder, 'stopped.db')
   await (await open(path)).close(true)
   const crashed = await open(path)

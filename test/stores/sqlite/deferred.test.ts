@@ -37,7 +37,7 @@ async function defer(t: TestContext, errors: StoreError[], waitsForLock = false)
   return { store, reported, retry }
 }
 
-test('every call fails with the cause until the store opens, and then reaches it', async (t) => {
+test('a deferred SQLite store rejects calls with the cause until the file opens, and then forwards them', async (t) => {
   const cause = new DiskError('the disk is full')
   const { store, reported, retry } = await defer(t, [cause])
   const replica = new Replica(store)
@@ -73,7 +73,7 @@ test('every call fails with the cause until the store opens, and then reaches it
   await assert.rejects(store.read('/a'), /closed/)
 })
 
-test('only a failing disk is waited for, and a lock if that is asked for', async (t) => {
+test('opening an SQLite store is retried only after a disk error or, on request, a lock', async (t) => {
   await assert.rejects(defer(t, [new LockedError('locked')]), /locked/)
   await assert.rejects(defer(t, [new StoreError('damaged')], true), /damaged/)
   const errors = [new LockedError('locked'), new StoreError('damaged')]

@@ -30,7 +30,7 @@ test('the main file of a store in use is refused without its -wal, at every atte
     assert.throws(() => openFile(copy, false), { problem: 'incomplete' })
 })
 
-test('no marker is written for a store whose -wal another program has deleted', () => {
+test('no -complete marker is written for an SQLite store whose -wal another program has deleted', () => {
   const path = newPath()
   const { db } = openFile(path, true)
   // As after a checkpoint on a full disk.
@@ -40,7 +40,7 @@ test('no marker is written for a store whose -wal another program has deleted', 
   assert.equal(existsSync(`${path}-complete`), false)
 })
 
-test('no marker is written for a store whose -wal is still there after the close', (t) => {
+test('no -complete marker is written for an SQLite store whose -wal is still there after the close', (t) => {
   const path = newPath()
   const { db } = openFile(path, true)
   db.exec('UPDATE run SET complete = 0; PRAGMA query_only = ON')

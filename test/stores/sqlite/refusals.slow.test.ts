@@ -70,7 +70,7 @@ function withDatabase(path: string, use: (db: Database.Database) => void): void 
 }
 
 describe('an SQLite store does not open, and says why', () => {
-  test('if another process uses it, which is named', async () => {
+  test('an SQLite store does not open if another process uses it, and the error identifies that process', async () => {
     const path = newPath()
     const other = await openApart(path)
     await other.raise('a', token('1'))
@@ -86,7 +86,7 @@ describe('an SQLite store does not open, and says why', () => {
     await store.close(true)
   })
 
-  test('if another store of the same process uses it', async () => {
+  test('an SQLite store does not open if the same process already has it open', async () => {
     const path = newPath()
     const store = await open(path)
     await assert.rejects(open(path), /in use/)
@@ -94,7 +94,7 @@ describe('an SQLite store does not open, and says why', () => {
     await store.close(true)
   })
 
-  test('of several processes that create it at the same time, one has it', async () => {
+  test('only one of several processes that create an SQLite store at the same time opens it', async () => {
     const path = newPath()
     const outcomes = await Promise.allSettled(Array.from({ length: 4 }, () => openApart(path)))
     const opened = outcomes.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []))
@@ -106,13 +106,13 @@ describe('an SQLite store does not open, and says why', () => {
     await opened[0]?.close(true)
   })
 
-  test('if it is missing and must not be created', async () => {
+  test('a missing SQLite store does not open with create: false', async () => {
     const path = newPath()
     await refuses(path, [/there is no store/, /store\.create/], false)
     assert.equal(existsSync(path), false)
   })
 
-  test('if its main file is missing and its -wal is not', async () => {
+  test('an SQLite store does not open if its main file is missing and its -wal exists', async () => {
     const path = newPath()
     await makeKilledStore(path)
     rmSync(path)
@@ -120,7 +120,7 @@ describe('an SQLite store does not open, and says why', () => {
     assert.equal(existsSync(path), false)
   })
 
-  test('if it is empty, a folder, or no regular file', async () => {
+  test('an SQLite store does not open if its path is an empty file, a folder or a device', async () => {
     const empty = newPath()
     writeFileSync(empty, '')
     await refuses(empty, [/is empty: its marks are lost/, /restore a backup/])
@@ -132,7 +132,7 @@ describe('an SQLite store does not open, and says why', () => {
     await refuses(device, [/not a regular file/])
   })
 
-  test('if a folder above it is a file, which is named once, with a remedy', async () => {
+  test('an SQLite store does not open if a parent folder is a file, and the error gives that file and a remedy', async () => {
     const file = newPath()
     writeFileSync(file, 'not a folder')
     for (const path of [join(file, 'fence.db'), join(file, 'deep', 'er', 'fence.db')]) {
@@ -147,7 +147,7 @@ describe('an SQLite store does not open, and says why', () => {
   })
 
   test(
-    'if no folder can be made there, where Node would try for ever',
+    'an SQLite store does not open, and does not hang, where no folder can be created',
     { skip: !existsSync('/proc/self') },
     async () => {
       for (const path of ['/proc/fencing/fence.db', '/proc/fencing/deep/er/fence.db']) {
@@ -159,7 +159,7 @@ describe('an SQLite store does not open, and says why', () => {
     },
   )
 
-  test('if it is no database', async () => {
+  test('an SQLite store does not open if its file is not a database', async () => {
     for (const content of ['x', 'not a database\n'.repeat(1000)]) {
       const path = newPath()
       writeFileSync(path, content)
@@ -167,14 +167,14 @@ describe('an SQLite store does not open, and says why', () => {
     }
   })
 
-  test('if its header is damaged', async () => {
+  test('an SQLite store does not open if its header is damaged', async () => {
     const path = newPath()
     await makeStore(path)
     overwrite(path, 0, 'SQLite of another world')
     await refuses(path, [/damaged/])
   })
 
-  test('if a page in the middle is damaged, or its end is missing', async () => {
+  test('an SQLite store does not open if a page in the middle is damaged, or the file is truncated', async () => {
     const path = newPath()
     await makeStore(path, 5000)
     const whole = readFileSync(path)
@@ -185,7 +185,7 @@ describe('an SQLite store does not open, and says why', () => {
     await refuses(path, [/damaged/])
   })
 
-  test('if it was pruned, and has lost its issue floor', async () => {
+  test('a pruned SQLite store does not open if it has lost its issue floor', async () => {
     for (const loss of ['DROP TABLE issue_floor', 'DELETE FROM issue_floor']) {
       const path = newPath()
       const store = await open(path)
@@ -196,7 +196,7 @@ describe('an SQLite store does not open, and says why', () => {
     }
   })
 
-  test('if it is a database of another program, which stays untouched', async () => {
+  test("another program's SQLite database does not open as a store, and stays unchanged", async () => {
     for (const mode of ['delete', 'wal']) {
       const path = newPath()
       withDatabase(path, (db) => {
@@ -207,7 +207,7 @@ describe('an SQLite store does not open, and says why', () => {
     }
   })
 
-  test('if its schema is newer, or none that ever was', async () => {
+  test('an SQLite store does not open if its schema version is newer or invalid', async () => {
     for (const schema of [8, 0]) {
       const path = newPath()
       await makeStore(path)
@@ -219,7 +219,7 @@ describe('an SQLite store does not open, and says why', () => {
     }
   })
 
-  test('if it, or its folder, may not be written', async () => {
+  test('an SQLite store does not open if its file or its folder is not writable', async () => {
     const uid = process.getuid?.() === 0 ? 65534 : undefined
     chmodSync(folder, 0o755)
     const fileLocked = newPath()
@@ -244,7 +244,7 @@ describe('an SQLite store does not open, and says why', () => {
 })
 
 describe('an SQLite store that was killed', () => {
-  test('does not open without its -wal, and does once both are back', async () => {
+  test('a killed SQLite store does not open without its -wal, and opens once the -wal is back', async () => {
     const path = newPath()
     await makeKilledStore(path)
     renameSync(`${path}-wal`, `${path}-kept`)
@@ -258,7 +258,7 @@ describe('an SQLite store that was killed', () => {
     await store.close(true)
   })
 
-  test('opens without its -wal for somebody who says that no mark is missing', async () => {
+  test('a killed SQLite store opens without its -wal after the override that the error suggests', async () => {
     const path = newPath()
     await makeKilledStore(path)
     rmSync(`${path}-wal`)
@@ -277,7 +277,7 @@ describe('an SQLite store that was killed', () => {
     await store.close(true)
   })
 
-  test('opens as it is after SQLite tools looked at it, and from a backup made with them', async () => {
+  test('a killed SQLite store keeps its marks after SQLite tools have read it, as does a backup made with them', async () => {
     const path = newPath()
     await makeKilledStore(path)
     const backup = newPath()
@@ -294,7 +294,7 @@ describe('an SQLite store that was killed', () => {
     }
   })
 
-  test('does not open from a bare copy of its main file', async () => {
+  test('a copy of only the main file of a killed SQLite store does not open', async () => {
     const path = newPath()
     await makeKilledStore(path)
     const copy = newPath()

@@ -84,7 +84,7 @@ async function marksAt(path: string): Promise<Marks> {
 const restoreNow = (file: string, path: string) => restore(file, path, 0, () => undefined)
 
 describe('a restored store', () => {
-  test('keeps marks that are higher or newer, and ends leases and their tokens, every time', async () => {
+  test("a restore keeps marks that are higher or newer than the backup's, and ends the leases and the sealing key each time", async () => {
     const { path, backup } = await makeBoth({ '/a': '2', '/b': '2' }, { '/a': '3', '/c': '1' })
     const keys = new Set(['of the store'])
     for (const kept of [2, 2]) {
@@ -115,7 +115,7 @@ describe('a restored store', () => {
     }
   })
 
-  test('has the marks of the backup if the store there began anew, with who raised them, and they count as spent', async () => {
+  test("a restore over a recreated store adds the backup's marks with their raisers, and they count as spent", async () => {
     const { backup } = await makeBoth({ '/a': '5', '/b': '5' }, {})
     const path = newPath()
     const fresh = await open(path)
@@ -133,7 +133,7 @@ describe('a restored store', () => {
     await store.close(true)
   })
 
-  test('replaces one that is damaged or gone, and keeps its files', async () => {
+  test('a restore replaces a damaged or missing store, and keeps its files aside', async () => {
     const marks = { '/a': '2' }
     const { path, backup } = await makeBoth(marks, { '/a': '3' })
     const wal = readFileSync(join(dirname(backup), 'fence.db-wal'))
@@ -155,7 +155,7 @@ describe('a restored store', () => {
     assert.equal(readdirSync(dirname(path)).filter((name) => name.includes('.new-')).length, 0)
   })
 
-  test('keeps the marks of one that has lost its -wal', async () => {
+  test('a restore keeps the marks in the main file of a store that has lost its -wal', async () => {
     const { path, backup } = await makeBoth({ '/a': '2' }, { '/a': '3', '/b': '1' })
     const killed = await openApart(path)
     await killed.raise('/lost', token('1'))
@@ -166,7 +166,7 @@ describe('a restored store', () => {
     assert.deepEqual(await marksAt(path), { '/a': '3', '/b': '1', '/leased': '1' })
   })
 
-  test('from a read-only backup gives a writable store', async () => {
+  test('a restore from a read-only backup gives a writable store', async () => {
     const { path, backup } = await makeBoth({ '/a': '2' }, {})
     rmSync(path)
     chmodSync(backup, 0o400)
@@ -175,7 +175,7 @@ describe('a restored store', () => {
     assert.deepEqual(await marksAt(path), { '/a': '2', '/leased': '1' })
   })
 
-  test('whose last run is unknown waits until the writes of that have settled', async () => {
+  test('a restore of a missing store waits until the writes of its last run have settled', async () => {
     const { path, backup } = await makeBoth({ '/a': '2' }, {})
     rmSync(path)
     const said: string[] = []
@@ -189,7 +189,7 @@ describe('a restored store', () => {
   })
 
   test(
-    'keeps its owner when another user restores it',
+    'a store that root restores can be opened by the owner of its folder',
     { skip: process.getuid?.() !== 0 },
     async () => {
       const { backup } = await makeBoth({ '/a': '2' }, {})
@@ -212,7 +212,7 @@ describe('nothing is restored, and nothing changes', () => {
       readFileSync(join(dirname(path), name), 'latin1'),
     ])
 
-  test('if the store is in use', async () => {
+  test('a restore is refused, and changes nothing, if the store is in use', async () => {
     const { path, backup } = await makeBoth({ '/a': '2' }, {})
     const other = await openApart(path)
     await assert.rejects(restoreNow(backup, path), /in use by another process/)
@@ -220,7 +220,7 @@ describe('nothing is restored, and nothing changes', () => {
     assert.deepEqual(readdirSync(dirname(path)).sort(), ['fence.db', 'fence.db-wal'])
   })
 
-  test('if the file is no whole backup', async () => {
+  test('a restore is refused, and changes nothing, if the file is not a complete backup', async () => {
     const { path, backup } = await makeBoth(
       Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`/jobs/${i}`, '1'])),
       {},
@@ -265,12 +265,12 @@ describe('nothing is restored, and nothing changes', () => {
     }
   })
 
-  test('from a path that leads through a file, which is not blamed on the store', async () => {
+  test('a restore says that the backup is missing if its path leads through a file', async () => {
     const { backup, path } = await makeBoth({ '/a': '2' }, {})
     await assert.rejects(restoreNow(join(backup, 'b.db'), path), /there is no file .*b\.db; name a/)
   })
 
-  test('over a file of another program', async () => {
+  test("a restore is refused, and changes nothing, if the store's path holds another program's database", async () => {
     const { backup } = await makeBoth({ '/a': '2' }, {})
     const path = newPath()
     const db = new Database(path)
@@ -291,7 +291,7 @@ describe('a restore that is killed', () => {
     'gone without its -wal': [2, 3],
   }
   for (const [state, steps] of Object.entries(states)) {
-    test(`over a store that is ${state} leaves the old one or the new one, and can be repeated`, async () => {
+    test(`a killed restore over a store that is ${state} leaves the old store or one that does not open, and can be repeated`, async () => {
       const { path, backup } = await makeBoth({ '/a': '2' }, {})
       const marks = await marksAt(path)
       if (state !== 'whole') harm(path, backup, state === 'damaged' ? NO_STORE : undefined)
@@ -378,7 +378,7 @@ describe('a proxy with its backup', () => {
     }
   })
 
-  test('the command warns that a lost mark lets a stale bare token pass', async (t) => {
+  test('the restore command warns that a lost mark lets a stale bare token pass', async (t) => {
     const { path, backup } = await makeBoth({ '/jobs/17': '1' }, { '/jobs/17': '2' })
     const settings = { leases: {}, legacy: ['bare-tokens' as const], fence: { settle: '100ms' } }
     const { url } = await startUpstream(t)
@@ -395,7 +395,7 @@ describe('a proxy with its backup', () => {
     assert.doesNotMatch(stderr, /none of their tokens/)
   })
 
-  test('where replicas share the store, the command names the tool for it', async () => {
+  test('the restore command refuses a PostgreSQL or etcd store, and says which tool to use', async () => {
     const settings = {
       upstream: { url: 'http://h' },
       routes: [{ path: '/a' }],

@@ -61,18 +61,20 @@ describe('the writes of a lost store get the longest settle time', () => {
       db.exec(`UPDATE run SET about = ${about(150)}`)
     })
 
-  test('which may be that of the settings', () => assertWaits(busy(), 200, 200))
+  test('a restore of a lost store waits for the configured settle time, if that is the longest', () =>
+    assertWaits(busy(), 200, 200))
 
-  test("which may be that of the backup's run", () => assertWaits(busy(), 10, 150))
+  test("a restore of a lost store waits for the settle time of the backup's run, if that is the longest", () =>
+    assertWaits(busy(), 10, 150))
 
-  test('even if that run was idle during the backup', () =>
+  test("a restore of a lost store waits for the settle time of the backup's run, even if that run was idle", () =>
     assertWaits(
       storeWith((db) => db.exec(`UPDATE run SET about = ${about(150)}`)),
       10,
       150,
     ))
 
-  test('which may be that of a run that had crashed before', () => {
+  test('a restore of a lost store waits for the settle time of an earlier crashed run, if that is the longest', () => {
     const runs = `INSERT INTO earlier_runs (about) VALUES (${about(20)}), (${about(150)}), (NULL)`
     return assertWaits(
       storeWith((db) => db.exec(runs)),
@@ -89,7 +91,7 @@ function withEverything(db: Database): void {
   db.exec(`INSERT INTO sealing_key VALUES (x'01'); UPDATE run SET about = ${about(1)}`)
 }
 
-test('a replaced store has only the marks of the backup, and all count as spent', async () => {
+test("a restore of a missing store copies only the backup's marks, and all count as spent", async () => {
   const [backup, path] = [storeWith(withEverything), newPath()]
   const before = readFileSync(backup)
   await restore(backup, path, 0, ignore)
@@ -101,7 +103,7 @@ test('a replaced store has only the marks of the backup, and all count as spent'
   assert.deepEqual(readFileSync(backup), before)
 })
 
-test('a readable store loses its leases and its key, but neither a mark nor a write in flight', async () => {
+test('a restore over a readable store deletes its leases and its sealing key, but keeps its marks and writes in flight', async () => {
   const backup = storeWith((db) => insert(db, 'marks', ['/new 1', '/spent 1']))
   const path = storeWith(withEverything)
   const { kept, isLossy, aside = '' } = await restore(backup, path, 0, ignore)
@@ -115,7 +117,7 @@ test('a readable store loses its leases and its key, but neither a mark nor a wr
   within(aside, (db) => assert.deepEqual(rowsOf(db, 'leases'), ['/unspent 3']))
 })
 
-test('a store that is put back during the wait keeps its marks', async () => {
+test('a restore keeps the marks of a store that is put back during the wait', async () => {
   const backup = storeWith((db) => insert(db, 'marks', ['/a 1']))
   const [found, path] = [storeWith((db) => insert(db, 'marks', ['/a 2'])), newPath()]
   await restore(backup, path, 0, () => renameSync(found, path))
@@ -132,14 +134,14 @@ function crashedWith(fill: (db: Database) => unknown, suffixes = ['', '-wal']): 
   return path
 }
 
-test('a backup with its -wal gives the marks of both files', async () => {
+test('a restore from a backup with a -wal includes the marks in the -wal', async () => {
   const [backup, path] = [crashedWith((db) => insert(db, 'marks', ['/a 2'])), newPath()]
   await restore(backup, path, 0, ignore)
   within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))
 })
 
 for (const problem of ['incomplete', 'mismatched']) {
-  test(`the marks in the main file of a store that is ${problem} are kept`, async () => {
+  test(`a restore keeps the marks in the main file of a store that is ${problem}`, async () => {
     const path = crashedWith(
       (db) => {
         insert(db, 'marks', ['/a 2'])
@@ -155,7 +157,7 @@ for (const problem of ['incomplete', 'mismatched']) {
   })
 }
 
-test('a store is not replaced if its readable marks cannot be copied', async () => {
+test('a restore does not replace a store whose readable marks cannot be copied', async () => {
   const path = crashedWith(ignore, [''])
   copyFileSync(`${crashedWith(ignore)}-wal`, `${path}-wal`)
   // The copy fails at this folder, as it would on a full disk.
@@ -165,7 +167,7 @@ test('a store is not replaced if its readable marks cannot be copied', async () 
   assert.ok(readFileSync(path).equals(before))
 })
 
-test('the -wal of a missing store is moved aside, because SQLite would apply it to the new file', async () => {
+test('a restore moves the -wal of a missing store aside, because SQLite would apply it to the new file', async () => {
   const path = crashedWith((db) => insert(db, 'marks', ['/a 1']), ['-wal'])
   const wal = readFileSync(`${path}-wal`)
   const backup = storeWith((db) => insert(db, 'marks', ['/a 2']))
@@ -174,7 +176,7 @@ test('the -wal of a missing store is moved aside, because SQLite would apply it 
   within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))
 })
 
-test('a store behind a symbolic link is replaced where it is, so that both paths keep one set of marks', async () => {
+test('a restore follows a symbolic link to the store, so that both paths keep one set of marks', async () => {
   const [backup, real, link] = [storeWith(withEverything), newPath(), newPath()]
   writeFileSync(real, 'damaged')
   symlinkSync(real, link)
@@ -183,14 +185,14 @@ test('a store behind a symbolic link is replaced where it is, so that both paths
   within(real, (db) => assert.equal(valuesOf(db, 'SELECT 1 FROM marks').length, 3))
 })
 
-test('a damaged store is kept aside', async () => {
+test('a restore keeps a damaged store aside', async () => {
   const path = newPath()
   writeFileSync(path, 'damaged'.repeat(1_000))
   const { aside = '' } = await restore(storeWith(ignore), path, 0, ignore)
   assert.equal(readFileSync(aside, 'utf8'), 'damaged'.repeat(1_000))
 })
 
-test('a file of a later version, or of another program, is not replaced', async () => {
+test('a restore does not replace a file of a later version, or of another program', async () => {
   for (const pragma of ['user_version = 99', 'application_id = 1']) {
     const path = storeWith((db) => db.pragma(pragma))
     const before = readFileSync(path)
@@ -199,7 +201,7 @@ test('a file of a later version, or of another program, is not replaced', async 
   }
 })
 
-test('a store that is in use is not replaced', async (t) => {
+test('a restore does not replace a store that is in use', async (t) => {
   const path = newPath()
   const { db } = openFile(path, true)
   t.after(() => db.close())

@@ -6,7 +6,7 @@ import { test } from 'node:test'
 import { acquire, leased, renew } from '../../core/lease/asks.ts'
 import { RESUME, resultsOf, siteOf, stop } from './resuming.ts'
 
-test('after a loss, old tokens pass in no scope, but a running proxy has to stop first', async (t) => {
+test('store resume refuses while a proxy runs on a lost SQLite store, and then makes old tokens stale in every scope', async (t) => {
   const site = await siteOf(t)
   const first = await site.start({ token: { max: 1000 } })
   assert.deepEqual(await resultsOf(first, '42', 17, 18), ['accepted', 'accepted'])
@@ -29,7 +29,7 @@ test('after a loss, old tokens pass in no scope, but a running proxy has to stop
   assert.deepEqual(second.events('unclean_start'), [])
 })
 
-test('no lease from before passes, sealed or bare, and a lower generation is not taken in silence', async (t) => {
+test('store resume makes earlier leases stale, sealed or bare, and reports a generation below the stored one', async (t) => {
   const site = await siteOf(t)
   const settings = { leases: {}, legacy: ['bare-tokens' as const] }
   const first = await site.start(settings)
@@ -82,7 +82,7 @@ test('a prune does not warn of a change of the format that the resume has made',
   assert.equal(await site.succeed(prune), '')
 })
 
-test('after a kill during the wait, a proxy admits no write and grants no lease until it has waited itself', async (t) => {
+test('after store resume is killed during its wait, a proxy that starts admits no write and grants no lease at first', async (t) => {
   const site = await siteOf(t)
   await stop(await site.start())
   await site.interruptResume()

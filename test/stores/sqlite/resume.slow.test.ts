@@ -54,7 +54,7 @@ async function assertLockedOut(file: OpenFile): Promise<void> {
 
 const versionOf = (path: string) => fs.readFileSync(path).readUInt32BE(60)
 
-test('a resumed file responds as a resumed shared store does, also after a prune', async () => {
+test('a resumed SQLite store responds as a resumed shared store does, also after a prune', async () => {
   const { path } = await makeStore()
   const shared = new MemoryStore()
   await fill(await joinStore(shared))
@@ -86,7 +86,7 @@ test('a resumed file responds as a resumed shared store does, also after a prune
   assert.deepEqual(file.earlier, [])
 })
 
-test('only the resume changes the format, to that of a pruned store', async () => {
+test('an SQLite store keeps its format until a resume changes it to that of a pruned store', async () => {
   const { path } = await makeStore()
   assert.equal(versionOf(path), 6)
   assert.ok(!fs.readFileSync(path).includes('lowest_generation'))
@@ -94,7 +94,7 @@ test('only the resume changes the format, to that of a pruned store', async () =
   assert.equal(versionOf(path), 7)
 })
 
-test('a prune goes on in the new generation, under the token.max that the command suggests', async () => {
+test('a prune after a resume deletes marks of the new generation, under the token.max that store resume suggests', async () => {
   const path = newPath()
   await resume(path)
   const file = await open(path)
@@ -109,7 +109,7 @@ test('a prune goes on in the new generation, under the token.max that the comman
   assert.equal(await prunedBelow('2.1'), 0)
 })
 
-test('waits as long as the settings or the last run say, also after a clean stop', async () => {
+test("a resume of an SQLite store waits for the longer of the configured and the last run's silence limit, even after a clean stop", async () => {
   for (const [silenceMs, waitMs] of [
     [10, 60],
     [80, 80],
@@ -128,7 +128,7 @@ test('waits as long as the settings or the last run say, also after a clean stop
 
 describe('the lowest generation survives', () => {
   function survives(what: string, act: (path: string, older: string) => Promise<unknown>): void {
-    test(what, async () => {
+    test(`the lowest generation of an SQLite store survives ${what}`, async () => {
       const { path, backup } = await makeStore()
       await resume(path)
       await act(path, backup)
@@ -215,7 +215,7 @@ test('a restore takes no generation from a damaged store whose issue floor contr
 })
 
 describe('a store that cannot be opened', () => {
-  test('is created if it is missing, but only on request, and only in a folder that exists', async () => {
+  test('a resume creates a missing SQLite store only on request, and only in a folder that exists', async () => {
     const path = newPath()
     await assert.rejects(resume(path, { create: false }), /there is no store/)
     await assert.rejects(resume(join(dirname(path), 'typo/fence.db')), /there is no store/)
@@ -228,7 +228,7 @@ describe('a store that cannot be opened', () => {
   })
 
   for (const suffix of ['', '-wal']) {
-    test(`stays as it is if only a damaged fence.db${suffix} is there`, async () => {
+    test(`a resume is refused, and creates no file, if only a damaged fence.db${suffix} exists`, async () => {
       const path = newPath()
       fs.writeFileSync(path + suffix, 'no store\n'.repeat(1000))
       await assert.rejects(resume(path), /restore a backup.* Without a backup, move /)
@@ -236,7 +236,7 @@ describe('a store that cannot be opened', () => {
     })
   }
 
-  test('is not resumed while it is in use', async () => {
+  test('a resume is refused while the SQLite store is in use', async () => {
     const path = newPath()
     await open(path)
     await assert.rejects(resume(path), /in use by another process/)
@@ -303,7 +303,7 @@ describe('a resume that is killed after any step', () => {
   }
 
   for (const isMissing of [false, true]) {
-    test(`has locked the old owners out, or left the store ${isMissing ? 'missing' : 'unchanged'}`, async (t) => {
+    test(`a resume that is killed after any step has locked the old owners out, or left the store ${isMissing ? 'missing' : 'unchanged'}`, async (t) => {
       const stages: string[] = []
       for (const path of await statesOf(t, isMissing ? newPath() : (await makeStore()).path)) {
         const stage = await stageOf(path)

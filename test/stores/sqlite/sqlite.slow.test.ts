@@ -40,7 +40,7 @@ storeContract(
 )
 
 describe('an SQLite store over several runs', () => {
-  test('marks outlive the run that raised them, with their count', async () => {
+  test('an SQLite store keeps its marks and their count across a restart', async () => {
     const path = newPath()
     const first = await open(path)
     const high = token('9007199254740993.9223372036854775807')
@@ -57,7 +57,7 @@ describe('an SQLite store over several runs', () => {
     await second.close(true)
   })
 
-  test('leases outlive the run that granted them, whole, and those that were forgotten do not', async () => {
+  test('an SQLite store keeps its leases across a kill, except those that were deleted', async () => {
     const path = newPath()
     const first = await openApart(path)
     await first.raise('a', terms('one'))
@@ -77,7 +77,7 @@ describe('an SQLite store over several runs', () => {
   })
 
   test(
-    'the -wal of a store that is only renewed stays small',
+    'the -wal of an SQLite store stays small through thousands of empty commits',
     { skip: !existsSync('/dev/shm') },
     async () => {
       // In memory, because this needs thousands of syncs.
@@ -95,7 +95,7 @@ describe('an SQLite store over several runs', () => {
     },
   )
 
-  test('commits leave the -wal as long as it is, so that the disk need not record its length', async () => {
+  test('commits do not change the size of the -wal, so that the disk need not record a new size', async () => {
     const path = newPath()
     const store = await open(path)
     const lengths = new Set<number>()
@@ -109,7 +109,7 @@ describe('an SQLite store over several runs', () => {
   })
 
   for (const schema of OLD_SCHEMAS) {
-    test(`a store of schema ${schema} is brought to the present one, with all its marks and leases`, async () => {
+    test(`an SQLite store of schema ${schema} is upgraded with all its marks and leases`, async () => {
       const path = newPath()
       makeOldStore(path, schema, 1)
       const first = await open(path)
@@ -143,7 +143,7 @@ describe('an SQLite store over several runs', () => {
       db.close()
     })
 
-    test(`of a store of schema ${schema} that was not stopped cleanly, every scope counts as used`, async () => {
+    test(`after an unclean stop, an SQLite store of schema ${schema} treats every scope with a mark as in use`, async () => {
       const path = newPath()
       makeOldStore(path, schema, 0)
       const store = await open(path, { about: 'now' })
@@ -157,7 +157,7 @@ describe('an SQLite store over several runs', () => {
     })
   }
 
-  test('what a store of schema 4 knows of even earlier runs is still left behind', async () => {
+  test('the upgrade of an SQLite store of schema 4 keeps the writes that earlier runs left in flight', async () => {
     const path = newPath()
     makeOldStore(path, 4, 1)
     const db = new Database(path)
@@ -171,7 +171,7 @@ describe('an SQLite store over several runs', () => {
     await store.close(true)
   })
 
-  test('a run leaves the scopes behind that it was present in, unless it has evicted itself', async () => {
+  test('the presences of a run remain in an SQLite store, unless the run deleted them or evicted itself', async () => {
     const path = newPath()
     const found: boolean[] = []
     for (const ending of ['unused', 'used', 'left', 'evicted', '']) {
@@ -185,7 +185,7 @@ describe('an SQLite store over several runs', () => {
     assert.deepEqual(found, [false, false, true, false, false])
   })
 
-  test('what is left behind of two runs is the oldest of both', async () => {
+  test('after two crashed runs, an SQLite store keeps the older presence in a scope', async () => {
     const path = newPath()
     for (const text of ['5', '7']) {
       const store = await open(path)
@@ -200,7 +200,7 @@ describe('an SQLite store over several runs', () => {
     await third.close(true)
   })
 
-  test('what a run told last is told of it after a crash, whatever the next run tells', async () => {
+  test('an SQLite store keeps the last metadata of a crashed run, whatever later runs store', async () => {
     const path = newPath()
     const found: string[][] = []
     const crash = async (about: string, changes: Partial<Commit>) => {
@@ -218,7 +218,7 @@ describe('an SQLite store over several runs', () => {
     assert.deepEqual(found, [[], ['1'], ['1'], ['1', '3, changed'], ['1', '3, changed']])
   })
 
-  test('what runs have left behind stays until the last of them is evicted, over a restart, too', async () => {
+  test('an SQLite store keeps the presences of crashed runs until the last run is evicted, also across a restart', async () => {
     const path = newPath()
     for (const about of ['1', '2', '3']) {
       const store = await open(path, { about })
@@ -255,7 +255,7 @@ describe('an SQLite store over several runs', () => {
   })
 
   test(
-    'a store that everybody may read, because it belongs to another user, is worth a warning',
+    'an SQLite store warns if everybody may read it and it belongs to another user',
     { skip: process.getuid?.() === 0 ? false : 'only root can become another user' },
     async () => {
       const path = newPath()
@@ -281,7 +281,7 @@ describe('an SQLite store over several runs', () => {
     },
   )
 
-  test('a run that was killed or that exited leaves behind what it used', async () => {
+  test('an SQLite store keeps the presences of a run that was killed, or exited without closing it', async () => {
     const path = newPath()
     const first = await openApart(path)
     await first.raise('a', token('1'))
@@ -296,7 +296,7 @@ describe('an SQLite store over several runs', () => {
     await third.close(true)
   })
 
-  test('every mark that was acknowledged is there after kill -9 in the middle of a stream', async () => {
+  test('an SQLite store keeps every acknowledged mark after kill -9 during a stream of commits', async () => {
     const path = newPath()
     const acknowledged = new Map<string, bigint>()
     for (let round = 1; round <= 12; round++) {
@@ -321,7 +321,7 @@ describe('an SQLite store over several runs', () => {
     }
   })
 
-  test('an orderly end leaves one file; a fresh store leaves no draft behind', async () => {
+  test('a new SQLite store leaves only its main file when it is closed', async () => {
     const path = newPath()
     const store = await open(path)
     await store.raise('a', token('1'))
@@ -329,7 +329,7 @@ describe('an SQLite store over several runs', () => {
     assert.deepEqual(readdirSync(join(path, '..')), ['fence.db'])
   })
 
-  test('checkpoints go on through a long run, and the store is whole after each', async () => {
+  test('an SQLite store makes checkpoints during a long run, and keeps every mark after a kill', async () => {
     const path = newPath()
     const store = await openApart(path)
     for (let batch = 0; batch < 5; batch++) {
@@ -348,7 +348,7 @@ describe('an SQLite store over several runs', () => {
 describe('an SQLite store and its thread', () => {
   const IMPOSSIBLE = joinToken(2n ** 64n, 0n)
 
-  test('a commit that cannot be stored changes nothing, and the next one goes on', async () => {
+  test('a commit that SQLite cannot store changes nothing, and the next commit succeeds', async () => {
     const store = await open(newPath())
     await store.raise('a', token('1'))
     const raises = [raise('a', token('2')), raise('b', IMPOSSIBLE), raise('c', token('1'))]
@@ -359,7 +359,7 @@ describe('an SQLite store and its thread', () => {
     await store.close(true)
   })
 
-  test('a failure rejects only its own call, among several that are pending', async () => {
+  test('a failed call to an SQLite store does not reject the other pending calls', async () => {
     const file = await open(newPath())
     const calls = [file.raise('a', IMPOSSIBLE), file.store.read('a'), file.store.count()]
     assert.deepEqual(
@@ -385,7 +385,7 @@ describe('an SQLite store and its thread', () => {
     assert.deepEqual((await open(path)).earlier, ['first', 'third'])
   })
 
-  test('if the thread dies, what was asked and what is asked later fails, with a clear message', async () => {
+  test('if the thread of an SQLite store dies, pending and later calls reject with a message that says so', async () => {
     const deaths: StoreError[] = []
     const started = once(process, 'worker')
     const events = { ...QUIET, died: (error: StoreError) => void deaths.push(error) }
@@ -406,7 +406,7 @@ describe('an SQLite store and its thread', () => {
     assert.equal(deaths.length, 1)
   })
 
-  test('a fresh store is made with the folders above it', async () => {
+  test('a new SQLite store creates its missing parent folders', async () => {
     const path = join(folder, 'x', 'y', 'z', 'fence.db')
     const store = await open(path)
     assert.ok(existsSync(path))

@@ -99,7 +99,8 @@ describe('a store is refused, and no file changes,', () => {
     'of another store that has done the same': () => [run.running41.main, other.running41.wal],
   }
   for (const [name, files] of Object.entries(MIXES)) {
-    test(`with a -wal ${name}`, () => assertRefused(storeOf(...files())))
+    test(`an SQLite store is refused, and no file changes, with a -wal ${name}`, () =>
+      assertRefused(storeOf(...files())))
   }
 
   const job = { scope: '/jobs/1', mark: token('47') }
@@ -110,7 +111,7 @@ describe('a store is refused, and no file changes,', () => {
       store.maintenance.lower({ ...job, session, to: token('1'), by: '{}', lastGrant: undefined }),
   }
   for (const [name, change] of Object.entries(CHANGES)) {
-    test(`with a -wal from before ${name}`, async () => {
+    test(`an SQLite store is refused, and no file changes, with a -wal from before ${name}`, async () => {
       const path = storeOf(run.stopped47)
       const store = await open(path)
       await store.evictEarlier()
@@ -121,7 +122,7 @@ describe('a store is refused, and no file changes,', () => {
     })
   }
 
-  test('if it is in the root of a volume, and has to be merged', async (t) => {
+  test('an SQLite store with a mismatched -wal in the volume root is refused, and not merged', async (t) => {
     const former = storeOf(run.stopped47, run.running43.wal)
     const path = join(dirname(former), 'fencing-proxy/fence.db')
     mkdirSync(dirname(path))
@@ -133,7 +134,7 @@ describe('a store is refused, and no file changes,', () => {
 })
 
 describe('a store with a -wal that does not belong to it', () => {
-  test('keeps the marks of its main file in a restore', async () => {
+  test('a restore keeps the marks in the main file of a store with a mismatched -wal', async () => {
     const path = storeOf(run.stopped47, run.running41.wal)
     const { problem, kept, aside } = await restore(storeOf(run.backup42), path, 0, () => undefined)
     assert.deepEqual([problem, kept], ['mismatched', JOBS.length])
@@ -141,7 +142,7 @@ describe('a store with a -wal that does not belong to it', () => {
     await assertOpensWith(path, '47')
   })
 
-  test('is refused as a backup', async () => {
+  test('a restore refuses a backup with a mismatched -wal', async () => {
     const [backup, path] = [storeOf(run.backup42, run.running41.wal), storeOf()]
     const restoreNow = () => restore(backup, path, 0, () => undefined)
     await assert.rejects(restoreNow(), /has a -wal beside it that does not belong to it/)
@@ -152,12 +153,12 @@ describe('a store with a -wal that does not belong to it', () => {
 })
 
 describe('a store opens whole', () => {
-  test('from a snapshot of its files', async () => {
+  test('an SQLite store opens with all marks from a snapshot of its files', async () => {
     await assertOpensWith(storeOf(run.running41.main, run.running41.wal), '41')
     await assertOpensWith(storeOf(run.running47.main, run.running47.wal), '47')
   })
 
-  test('whichever pages or sectors a power failure kept from reaching the main file', async () => {
+  test('an SQLite store opens with all marks if a power failure kept pages or sectors from reaching the main file', async () => {
     const { main, wal } = run.running42
     const after = run.closed42
     for (const bytes of [PAGE, SECTOR]) {
@@ -177,7 +178,7 @@ describe('a store opens whole', () => {
   })
 })
 
-test('a marker counts only for the main file that it was written for', async () => {
+test('a -complete marker counts only for the main file that it was written for', async () => {
   const path = storeOf(run.closed42)
   const { db } = openFile(path, false)
   // As after a checkpoint on a full disk.

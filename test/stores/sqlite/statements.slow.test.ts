@@ -28,7 +28,7 @@ async function waitsIn(path: string, scopes: readonly string[], to: string): Pro
   return scopes.filter((_, i) => raised[i]?.older)
 }
 
-test('each commit is synced to the disk, and only the store itself makes checkpoints', (t) => {
+test('an SQLite store opens with an exclusive lock, full syncs and no automatic checkpoints', (t) => {
   const { db } = openFile(newPath(), true)
   t.after(() => db.close())
   const FULL = 2
@@ -42,7 +42,7 @@ test('each commit is synced to the disk, and only the store itself makes checkpo
     assert.equal(db.pragma(name, { simple: true }), value, name)
 })
 
-test('a crash leaves the oldest write of each scope behind, and no other', async () => {
+test('after a crash, a raise to the mark waits only in scopes whose presence had an older token', async () => {
   const path = newPath()
   const scopes = ['left', 'same', 'older', 'joined with older']
   const withOlder = { oldest: token('1.4') }
@@ -57,7 +57,7 @@ test('a crash leaves the oldest write of each scope behind, and no other', async
   assert.deepEqual(await waitsIn(path, scopes, '1.5'), ['older', 'joined with older'])
 })
 
-test('a second crash keeps what the first has left behind, unless its own writes may be older', async () => {
+test('a second crash keeps the presences of the first, unless its own writes may be older', async () => {
   const path = newPath()
   const firsts = { generation: '1.0', number: '5', older: '5' }
   const raises = Object.entries(firsts).map(([scope, to]) => raise(scope, token(to)))
@@ -73,7 +73,7 @@ test('a second crash keeps what the first has left behind, unless its own writes
   )
 })
 
-test('the metadata of one earlier run is replaced without that of another', async () => {
+test('an SQLite store replaces the metadata of one earlier run without changing that of another', async () => {
   const path = newPath()
   for (const about of ['1', '2']) await crash(path, about, { raises: [raise('a', token('1'))] })
   const store = await open(path)
@@ -92,7 +92,7 @@ test('no mark is lowered while an earlier run may have writes in flight', async 
   assert.equal(await store.maintenance.lower({ ...lowering, session }), false)
 })
 
-test('the highest issue floor outlives the run, in a format that older versions refuse', async () => {
+test('an SQLite store keeps its highest issue floor across a restart, in a format that older versions refuse', async () => {
   const path = newPath()
   const first = await open(path)
   for (const floor of ['5', '9', '7']) await first.store.maintenance.prune([], token(floor))

@@ -151,7 +151,7 @@ describe('a store opens with every acknowledged mark', () => {
     return [`${content} in ${ranges.join(' ')}: ${result}`, isIntact] as const
   }
 
-  test('if any block of a transaction is torn, at every position of the -wal', () => {
+  test('an SQLite store keeps every acknowledged mark if any block of the last transaction is torn, anywhere in the -wal', () => {
     const split = offsetOf(SPLIT_FRAME)
     assert.equal((split + 8) % BLOCK, 0)
     assert.ok(split + FRAME < transactionOf(SPLIT_FRAME).end, 'it is not a commit')
@@ -168,7 +168,7 @@ describe('a store opens with every acknowledged mark', () => {
     )
   })
 
-  test('if any sector of a transaction is torn, at every position in a frame', () => {
+  test('an SQLite store keeps every acknowledged mark if any sector of the last transaction is torn, anywhere in a frame', () => {
     // After 64 frames, a frame lies in its sectors as the first did.
     assertAll(
       transactions
@@ -179,7 +179,7 @@ describe('a store opens with every acknowledged mark', () => {
     )
   })
 
-  test('if any block or sector that a checkpoint writes to the main file is torn', () => {
+  test('an SQLite store keeps every acknowledged mark if a checkpoint tears any block or sector of the main file', () => {
     const [, sum] = transactions.at(-1)?.sums ?? []
     const isChanged = ([start, end]: Range) =>
       !mains.new.subarray(start, end).equals(mains.old.subarray(start, end))
@@ -196,7 +196,7 @@ describe('a store opens with every acknowledged mark', () => {
     )
   })
 
-  test('whichever blocks of the transaction with the split header are torn', () => {
+  test('an SQLite store keeps every acknowledged mark whichever blocks of a transaction with a split frame header are torn', () => {
     const last = transactionOf(SPLIT_FRAME)
     const blocks = blocksOf(rangeOf(last), BLOCK)
     const sets = Array.from({ length: 2 ** blocks.length }, (_, set) =>
@@ -223,7 +223,7 @@ describe('a store is refused', () => {
     return !pagesIn(first.start, first.end - FRAME).some((page) => later.includes(page))
   }
 
-  test('whichever block of the last transaction but one is damaged, if the log shows two', () => {
+  test('an SQLite store is refused if a block of the second-last transaction is damaged, and the -wal still shows two transactions', () => {
     const distinct = pairs().filter((pair) => !lookLikeOne(...pair))
     assert.ok(distinct.length > 0.8 * transactions.length)
     assertAll(
@@ -245,7 +245,7 @@ describe('a store is refused', () => {
     )
   })
 
-  test('if the commit field of the last transaction but one has become 0', () => {
+  test('an SQLite store is refused if the commit field of the second-last transaction has become 0', () => {
     assertAll(
       pairs()
         .filter(([damaged]) => !addsRow(damaged.mark))
@@ -257,7 +257,7 @@ describe('a store is refused', () => {
     )
   })
 
-  test('if the checksum of the last commit but one has changed', () => {
+  test('an SQLite store is refused if the checksum of the second-last commit has changed', () => {
     assertAll(
       pairs().map(([damaged, last]) => {
         const field: Range = [damaged.end - FRAME + 16, damaged.end - FRAME + 24]
@@ -267,7 +267,7 @@ describe('a store is refused', () => {
     )
   })
 
-  test('if a tear leaves an old commit field that the checksum cannot disprove', () => {
+  test('an SQLite store is refused if a torn write leaves an old commit field that the checksum cannot disprove', () => {
     const split = offsetOf(SPLIT_FRAME)
     const sectors: Range[] = [
       [split, split + 8],

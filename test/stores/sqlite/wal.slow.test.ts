@@ -68,11 +68,11 @@ describe('the -wal of a store that was killed', () => {
     return row?.mark
   }
 
-  test('is refused with a flipped bit in any byte of its header', async () => {
+  test('a killed SQLite store is refused with a flipped bit in any byte of the -wal header', async () => {
     for (let at = 0; at < HEADER; at++) await assertRefused(flipped(at), `byte ${at}`)
   })
 
-  test('is refused with a flipped bit in any field of a frame before the last two transactions', async () => {
+  test('a killed SQLite store is refused with a flipped bit in any field of a -wal frame before the last two transactions', async () => {
     for (let frame = HEADER; frame < endOf(42); frame += FRAME) {
       for (const field of [3, 7, 8, 12, 16, 20, 24, FRAME - 1]) {
         await assertRefused(flipped(frame + field), `byte ${field} of the frame at ${frame}`)
@@ -80,10 +80,10 @@ describe('the -wal of a store that was killed', () => {
     }
   })
 
-  test('is refused with a damaged page in the last transaction but one', () =>
+  test('a killed SQLite store is refused with a damaged page in the second-last transaction of its -wal', () =>
     assertRefused(flipped(endOf(43) - 1), 'its last byte'))
 
-  test('is refused if its start, or all of it, has become zeros or is cut off', async () => {
+  test('a killed SQLite store is refused if its -wal is zeroed at the start or entirely, or is cut off within the header', async () => {
     await assertRefused(
       withWal((bytes) => bytes.fill(0, 0, 4096)),
       'the first block',
@@ -94,30 +94,30 @@ describe('the -wal of a store that was killed', () => {
     await assert.rejects(open(path), /has lost .*-wal/)
   })
 
-  test('opens if any frame of the last transaction is torn, as after a power loss', async () => {
+  test('a killed SQLite store opens if any frame of the last transaction in its -wal is torn, as after a power loss', async () => {
     for (let frame = endOf(43); frame < endOf(44); frame += FRAME) {
       assert.equal(await markAt(flipped(frame + 100)), token('43'))
     }
   })
 
-  test('opens whole with damage after its end', async () => {
+  test('a killed SQLite store opens with its latest mark if the -wal is damaged after the last transaction', async () => {
     assert.equal(await markAt(flipped(endOf(44) + 100)), token('44'))
   })
 
-  test('gives a restore the marks from before the damage', async () => {
+  test('a restore keeps the marks that a damaged -wal holds before the damage', async () => {
     const path = flipped(endOf(43) - 1)
     assert.equal((await restore(backup, path, 0, () => undefined)).isLossy, true)
     assert.equal(await markAt(path), token('42'))
   })
 
-  test('does not keep a restore from replacing a main file that is damaged too', async () => {
+  test('a restore replaces a store whose -wal and main file are both damaged', async () => {
     const path = flipped(20)
     writeFileSync(path, readFileSync(path).fill(7, 4096))
     await restore(backup, path, 0, () => undefined)
     assert.equal(await markAt(path), undefined)
   })
 
-  test('does not cost a restore the marks of the main file', async () => {
+  test('a restore keeps the marks of the main file if the -wal header is damaged', async () => {
     const path = flipped(20)
     const { problem, isLossy } = await restore(backup, path, 0, () => undefined)
     assert.deepEqual([problem, isLossy], ['incomplete', true])

@@ -65,7 +65,7 @@ async function openWarned(path: string) {
   return { store, warning }
 }
 
-test('a store in the root is found with create: false, and its history moves too', async () => {
+test('an SQLite store in the volume root is found with create: false, and moves with its history', async () => {
   const { root, former, path } = await volume(marks({ a: 42n }))
   writeFileSync(join(root, 'history.db'), 'entries')
   const store = await open(path, { create: false })
@@ -77,7 +77,7 @@ test('a store in the root is found with create: false, and its history moves too
   assert.equal((await openWarned(path)).warning, '')
 })
 
-test('the higher mark wins, and a token that either store has spent stays spent', async () => {
+test("a merge of a volume's two stores keeps the higher mark, and a token spent in either stays spent", async () => {
   const big = token('1.9007199254740993')
   const { path } = await volume(
     marks({ a: 42n, b: 1n, c: 7n, d: big }, 'first'),
@@ -92,7 +92,7 @@ test('the higher mark wins, and a token that either store has spent stays spent'
   }
 })
 
-test('a lease follows its mark, and a token that both have issued keeps one holder', async () => {
+test("a merge of a volume's two stores keeps the lease of the higher mark, and one holder for a token that both issued", async () => {
   const { path } = await volume(
     leases('root', 'a', 'a', 'b', 'c'),
     leases('folder', 'a', 'b', 'b', 'c'),
@@ -111,7 +111,7 @@ test('a lease follows its mark, and a token that both have issued keeps one hold
   for (const scope of 'abc') assert.equal(storage.importedKey?.(scope, token('1')), undefined)
 })
 
-test('the writes that either store left in flight still settle', async () => {
+test("after a merge of a volume's two stores, newer owners wait for the writes that either left in flight", async () => {
   const { path } = await volume(marks({ a: 1n, b: 2n, c: 1n }), marks({ a: 2n, b: 1n }), {
     clean: false,
   })
@@ -120,7 +120,7 @@ test('the writes that either store left in flight still settle', async () => {
   for (const scope of 'abc') assert.equal((await store.raise(scope, token('2'))).older, true, scope)
 })
 
-test('a kill at any step loses and doubles nothing', async () => {
+test('a kill at any step of moving the store out of the volume root loses and duplicates nothing', async () => {
   const original = await volume(leases('root', 'a', 'a'), undefined, { clean: false })
   const script = fileURLToPath(new URL('merge-killed.js', import.meta.url))
   for (let step = 1; ; step++) {
@@ -137,7 +137,7 @@ test('a kill at any step loses and doubles nothing', async () => {
   }
 })
 
-test('a damaged store in the root, or a wrong root, prevents a start without marks', async () => {
+test('a damaged store in the volume root, or a wrong FENCING_VOLUME_ROOT, prevents a start without marks', async () => {
   const { root, former, path } = await volume()
   writeFileSync(`${former}-wal`, 'marks')
   await assert.rejects(open(path), /has to be merged.*is missing/)
@@ -148,7 +148,7 @@ test('a damaged store in the root, or a wrong root, prevents a start without mar
   assert.equal(existsSync(path), false)
 })
 
-test("another program's database in the root is left alone", async () => {
+test("another program's database in the volume root is not merged or changed", async () => {
   const { former, path } = await volume()
   new Database(former).exec('CREATE TABLE posts (id)').close()
   const before = readFileSync(former)
@@ -156,13 +156,13 @@ test("another program's database in the root is left alone", async () => {
   assert.deepEqual(readFileSync(former), before)
 })
 
-test('a proxy that mounts the whole volume finds the store in the folder', async () => {
+test("a proxy that mounts the whole volume also gets the marks of the store in the sidecar's folder", async () => {
   const { former } = await volume(marks({ a: 1n }), marks({ b: 2n }), { name: 'fencing-proxy' })
   delete process.env['FENCING_VOLUME_ROOT']
   assert.deepEqual(await marksOf(await open(former)), { a: 1n, b: 2n })
 })
 
-test('a store that may belong to another proxy is named, and not merged', async () => {
+test('an SQLite store that may belong to another proxy causes a warning, and is not merged', async () => {
   const { root, former } = await volume(marks({ a: 1n }), marks({ b: 2n }))
   const other = await openWarned(join(root, 'other/fence.db'))
   assert.match(other.warning, /FENCING_VOLUME_ROOT has no effect/)
@@ -172,7 +172,7 @@ test('a store that may belong to another proxy is named, and not merged', async 
   assert.match(warning, /fencing-proxy\/fence.db is not used/)
 })
 
-test('restore keeps the marks in the root and ends its leases, also beside a damaged store', async () => {
+test('a restore keeps the marks of the store in the volume root and ends its leases, even if the other store is damaged', async () => {
   const backup = (await volume(marks({ b: 5n }))).former
   for (const isDamaged of [false, true]) {
     const { path } = await volume(leases('root', 'a'))

@@ -29,7 +29,7 @@ function leasing(name: string, ...leases: string[]): Database.Database {
 const keysOf = (db: Database.Database) => valuesOf(db, 'SELECT CAST(key AS TEXT) FROM sealing_key')
 
 describe('marks', () => {
-  test('the higher one wins, by generation first, with who has raised and spent it', () => {
+  test('a merge keeps the higher mark, comparing generations first, with its raiser and spender', () => {
     const target = storeWith('/equal 3', '/higher 1.0', '/lower 9', '/ours 1', '/same 1')
     const source = storeWith('/same 1')
     const theirs = ['/equal 3', '/higher 9', '/lower 1.0', '/theirs 1']
@@ -46,7 +46,7 @@ describe('marks', () => {
     assert.notDeepEqual(valuesOf(target, 'SELECT renewals FROM run'), [0], 'a new stamp')
   })
 
-  test('an equal one is spent if either store says so, and a lower one spends nothing', () => {
+  test('a merge treats an equal token as spent if either store has spent it, and ignores a spent lower token', () => {
     const target = storeWith('/generation 1.1', '/number 2', '/other 1', '/theirs 1')
     insert(target, 'marks', ['/ours 1'], { spent_by: 'target' })
     const source = storeWith('/ours 1')
@@ -61,7 +61,7 @@ describe('marks', () => {
     ])
   })
 
-  test("an issue floor wins against the other store's marks up to it, where its own store has none", () => {
+  test("a merge drops the marks up to one store's issue floor, in scopes where that store has no mark", () => {
     for (const pruned of ['source', 'target']) {
       const whole = storeWith('/above 1.6', '/at 1.5', '/below 9', '/both 3')
       const floored = storeWith('/both 2', '/kept 1')
@@ -73,7 +73,7 @@ describe('marks', () => {
     }
   })
 
-  test('the issue floor never falls', () => {
+  test('a merge does not lower the issue floor', () => {
     const [target, source] = [storeWith(), storeWith()]
     raiseIssueFloor(target, token('7'))
     raiseIssueFloor(source, token('5'))
@@ -81,7 +81,7 @@ describe('marks', () => {
     assert.equal(readIssueFloor(target), token('7'))
   })
 
-  test('the highest grant of either store is remembered, so that no reset goes below it', () => {
+  test('a merge keeps the highest grant of either store, so that no reset goes below it', () => {
     const [target, source] = [
       storeWith('/plain 1', '/theirs 9'),
       storeWith('/ours 9', '/recorded 9'),
@@ -96,7 +96,7 @@ describe('marks', () => {
 })
 
 describe('leases', () => {
-  test('follow the higher mark, and a token that both stores have issued keeps one holder', () => {
+  test('a merge keeps the lease of the higher mark, and at most one holder for a token that both stores issued', () => {
     const target = leasing('target', '/equal 1', '/higher 1.0', '/lower 9')
     insert(target, 'marks', ['/released 1'])
     const source = leasing('source', '/equal 1', '/higher 9', '/lower 1.0', '/released 1', '/z 1')
@@ -111,7 +111,7 @@ describe('leases', () => {
     ])
   })
 
-  test('keep the key that has sealed them, for as long as they last', () => {
+  test('a merge imports the key that sealed a lease, for as long as that lease lasts', () => {
     const [target, source] = [leasing('target', '/a 1'), leasing('source', '/a 1', '/b 2')]
     insert(source, 'marks', ['/bare 1'])
     insert(source, 'leases', ['/bare 1'], { sealed: 0 })
@@ -123,7 +123,7 @@ describe('leases', () => {
     assert.equal(readImportedKeys(target).size, 0)
   })
 
-  test("a store without a key takes the other's, and imports none", () => {
+  test("a merge into a store without a sealing key adopts the source's key, and imports none", () => {
     const target = storeWith()
     mergeStores(target, leasing('source', '/a 1'))
     assert.deepEqual(keysOf(target), ['source'])
@@ -131,7 +131,7 @@ describe('leases', () => {
   })
 })
 
-test('newer owners wait for the oldest write of either store, and for all earlier runs', () => {
+test('a merge keeps the oldest write in flight of either store, and the earlier runs of both', () => {
   const [target, source] = [storeWith(), storeWith()]
   insert(target, 'left_behind', ['/ours 9', '/theirs 1.0'])
   insert(source, 'left_behind', ['/new 1', '/ours 1.0', '/theirs 9'])
