@@ -1,5 +1,5 @@
 /** What a transport has observed in a finished exchange, without any interpretation. */
-export interface Facts {
+export interface ExchangeFacts {
   /**
    * How much of the request has left this process. Bytes in the kernel's buffers count as sent,
    * because nothing shows whether they were read. `messages`: the handshake of a WebSocket, and at
@@ -64,13 +64,16 @@ export type Interruption =
  */
 export type Outcome =
   | { readonly kind: 'responded'; readonly status: number }
-  | ({ readonly kind: 'unsent'; readonly why: UnsentReason } & Pick<Facts, 'cause' | 'detail'>)
-  | ({ readonly kind: 'unknown'; readonly why: UnknownReason } & Pick<Facts, 'cause'>)
+  | ({ readonly kind: 'unsent'; readonly why: UnsentReason } & Pick<
+      ExchangeFacts,
+      'cause' | 'detail'
+    >)
+  | ({ readonly kind: 'unknown'; readonly why: UnknownReason } & Pick<ExchangeFacts, 'cause'>)
 
 export type UnsentReason = 'unreachable' | 'busy' | Interruption
 export type UnknownReason = 'reset' | 'timeout' | Interruption
 
-export function outcomeOf({ sent, status, endedBy, cause, detail }: Facts): Outcome {
+export function outcomeOf({ sent, status, endedBy, cause, detail }: ExchangeFacts): Outcome {
   if (status !== undefined) return { kind: 'responded', status }
   if (sent === 'nothing') {
     const why = endedBy === 'upstream' || endedBy === 'timeout' ? 'unreachable' : endedBy

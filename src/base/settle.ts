@@ -1,5 +1,5 @@
 /** Decides whether a write has ended, or how long the upstream may still be working on it. Pure. */
-import type { Facts } from './outcome.ts'
+import type { ExchangeFacts } from './outcome.ts'
 
 export interface SettleRule {
   readonly isConfigured: boolean
@@ -12,7 +12,7 @@ export interface SettleRule {
 }
 
 /** How long from `now` newer owners have to wait; 0 if the write has ended. */
-export function settleMsAfter(facts: Facts, rule: SettleRule, now: number): number {
+export function settleMsAfter(facts: ExchangeFacts, rule: SettleRule, now: number): number {
   const { sent, status, lastSentAt = now } = facts
   if (sent === 'nothing') return 0
   // A response ends a write only if the request was completely sent before it. WebSocket messages

@@ -124,7 +124,7 @@ export async function stop(components: Components, events: StopEvents): Promise<
   const allEnded = barrier.idle || (isIdle && barrier.settlesBegun === settlesBegun)
   barrier.close()
   refusals.flush()
-  const stopped = await endSession(components, allEnded && !barrier.isHalted)
+  const stopped = await endSession(components, allEnded && !barrier.hasStoppedForwarding)
   components.recording.stop()
   history.note({ event: 'stopped', result: stopped.clean ? 'clean' : 'unclean' })
   const leftMs = clock.now() < killedAt ? killedAt - EXIT_MS - clock.now() : Infinity
@@ -147,7 +147,7 @@ async function sendLastSpans({ tracing, clock }: Components, leftMs = Infinity):
 
 /** Stops after a fatal error. When this returns, nothing more is admitted or forwarded. */
 export function halt(components: Components): void {
-  components.barrier.halt()
+  components.barrier.stopForwarding()
   void closeAll(components)
   components.recording.stop()
   void components.history.close()

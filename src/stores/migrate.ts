@@ -141,7 +141,7 @@ async function raiseAll(
 ): Promise<string[]> {
   const ahead: string[] = []
   let presenceDeletes: string[] = []
-  for (const raises of batches(all, Math.floor(to.maxRaises / 2))) {
+  for (const raises of batches(all, Math.floor(to.maxChanges / 2))) {
     const { raised } = await session.commit({ presenceDeletes, raises })
     presenceDeletes = raises.map(({ scope }) => scope)
     ahead.push(...presenceDeletes.filter((_, i) => raised[i]?.mark !== raises[i]?.to))
@@ -227,7 +227,7 @@ async function carryLeases(
   }
   let leases = 0
   let sealed = 0
-  for await (const rows of pages((after) => from.leases(after, to.maxRaises))) {
+  for await (const rows of pages((after) => from.leases(after, to.maxChanges))) {
     const current = rows.filter(({ scope }) => !ahead.has(scope))
     const leasePuts = current.filter(({ scope }) => !there.has(scope))
     if (leasePuts.length > 0) await put(leasePuts)

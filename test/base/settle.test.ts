@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Facts } from '../../src/base/outcome.ts'
+import type { ExchangeFacts } from '../../src/base/outcome.ts'
 import {
   combineSettleRules,
   longestSettleMs,
@@ -13,7 +13,7 @@ const RULE = { isConfigured: false, statuses: [202, 400, 504], afterEndMs: 5, af
 const NOW = 1_000
 
 /** By default, the last byte was sent 10 ms ago. */
-function settleMs(facts: Omit<Facts, 'endedBy'>, rule = RULE) {
+function settleMs(facts: Omit<ExchangeFacts, 'endedBy'>, rule = RULE) {
   return settleMsAfter({ lastSentAt: NOW - 10, endedBy: 'upstream', ...facts }, rule, NOW)
 }
 

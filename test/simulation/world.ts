@@ -109,7 +109,7 @@ interface Sent {
 
 /** The connection to the store. Commits take effect, fail or come late when the test says so. */
 export class Link implements Store {
-  readonly maxRaises = 100
+  readonly maxChanges = 100
   readonly #store: MemoryStore
   readonly #process: Process
   readonly #clock: Clock
@@ -397,7 +397,7 @@ export class World {
     const { failures } = link
     const { isValid } = replica
     const late = this.clock.now() + SETTINGS.takeoverTimeoutMs
-    await fence.giveBack(write)
+    await fence.returnToken(write)
     const isRecorded = isValid && failures === link.failures && this.clock.now() < late
     if (!isDead() && isRecorded) this.#spenders.delete(write)
   }

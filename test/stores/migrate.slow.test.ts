@@ -15,7 +15,7 @@ describe('a migration between stores', () => {
     const limited = withCommit(to, (commit) => {
       const { presenceDeletes, raises, leasePuts } = commit
       assert.ok(
-        presenceDeletes.length + raises.length + leasePuts.length <= to.maxRaises,
+        presenceDeletes.length + raises.length + leasePuts.length <= to.maxChanges,
         'a commit is too large',
       )
       return to.commit(commit)

@@ -45,10 +45,10 @@ test('a migration keeps the session of a running replica, so newer owners still 
 test('a migration copies all leases, over several pages', async () => {
   const [from, to] = [new MemoryStore(), new MemoryStore()]
   const leader = await join(from)
-  for (let i = 0; i <= to.maxRaises; i++)
+  for (let i = 0; i <= to.maxChanges; i++)
     await leader.commit({ raises: [raise(`/jobs/${i}`, terms(`${i}`))] })
   await leader.end()
-  assert.equal((await migrate(from, to, 0, ignore)).leases, to.maxRaises + 1)
+  assert.equal((await migrate(from, to, 0, ignore)).leases, to.maxChanges + 1)
   assert.deepEqual(await leasesIn(to), await leasesIn(from))
 })
 

@@ -87,7 +87,7 @@ export class Barrier {
   #settlesBegun = 0
   #settledAt = -Infinity
   #limit: WaitLimit | undefined
-  #halted = false
+  #hasStoppedForwarding = false
   #onIdle: (() => void)[] = []
 
   constructor(settings: () => BarrierSettings, clock: Clock) {
@@ -102,7 +102,7 @@ export class Barrier {
    * still settle there.
    *
    * Set `elsewhere` if other replicas may have older writes in flight. The write then also waits
-   * for a call of `clear`.
+   * for a call of `stopWaitingForReplicas`.
    */
   enter(write: Write, elsewhere = false): boolean {
     if (write.place.at !== 'outside') throw new Error('a write enters once')
@@ -148,7 +148,7 @@ export class Barrier {
   /**
    * Stops waiting for other replicas: their older writes have ended, and they can admit no more.
    */
-  clear(name: string): void {
+  stopWaitingForReplicas(name: string): void {
     const scope = this.#scopes.get(name)
     if (scope?.elsewhere !== true) return
     scope.elsewhere = false
@@ -282,12 +282,12 @@ export class Barrier {
   }
 
   /** Gives no further write its turn, because the process is about to exit. */
-  halt(): void {
-    this.#halted = true
+  stopForwarding(): void {
+    this.#hasStoppedForwarding = true
   }
 
-  get isHalted(): boolean {
-    return this.#halted
+  get hasStoppedForwarding(): boolean {
+    return this.#hasStoppedForwarding
   }
 
   /** Whether the scope has writes that are being sent, waiting or settling. */
@@ -399,7 +399,7 @@ export class Barrier {
   }
 
   #mustWait(scope: Scope): boolean {
-    return this.#halted || scope.elsewhere || this.#hasOlder(scope)
+    return this.#hasStoppedForwarding || scope.elsewhere || this.#hasOlder(scope)
   }
 
   #waitsTooLong(name: string, { settling, newest, elsewhere }: Scope): boolean {

@@ -125,7 +125,7 @@ export class Fence implements PeerHooks {
 
   /** Whether the write can be observed with little delay to the commits of fenced writes. */
   mayObserve(write: Write): boolean {
-    if (this.#pending.size < OBSERVED_COMMITS * this.#replica.maxRaises) return true
+    if (this.#pending.size < OBSERVED_COMMITS * this.#replica.maxChanges) return true
     return this.#pending.has(write.scope) || this.#certainMark(write) !== undefined
   }
 
@@ -156,10 +156,10 @@ export class Fence implements PeerHooks {
    * sent. Resolves once the change is durable. Also resolves if the store fails or times out, in
    * which case the change is stored later.
    */
-  async giveBack({ scope, spentBy }: Write): Promise<void> {
+  async returnToken({ scope, spentBy }: Write): Promise<void> {
     if (spentBy === undefined) return
     forgetSpending(this.#marks.get(scope), spentBy)
-    const stored = this.#replica.giveBack(scope, spentBy)
+    const stored = this.#replica.returnToken(scope, spentBy)
     await within(this.#clock, this.#settings().commitTimeoutMs, stored)
   }
 
@@ -384,7 +384,7 @@ export class Fence implements PeerHooks {
       return known
     }
     this.#barrier.overtake(scope, mark)
-    if (isPresent && !older) this.#barrier.clear(scope)
+    if (isPresent && !older) this.#barrier.stopWaitingForReplicas(scope)
     const stateIfPresent = older ? 'present' : 'clear'
     return this.#marks.set(scope, {
       token: mark,

@@ -42,12 +42,12 @@ export function forgetSpending(mark: KnownMark | undefined, id: string): void {
  */
 export class Spending {
   readonly id = randomUUID()
-  readonly #replica: Pick<Replica, 'giveBack'>
+  readonly #replica: Pick<Replica, 'returnToken'>
   readonly #scope: string
   readonly #token: Token
   #hasSucceeded = false
 
-  constructor(replica: Pick<Replica, 'giveBack'>, scope: string, token: Token) {
+  constructor(replica: Pick<Replica, 'returnToken'>, scope: string, token: Token) {
     this.#replica = replica
     this.#scope = scope
     this.#token = token
@@ -63,7 +63,7 @@ export class Spending {
    * admitted under this id.
    */
   failed(): void {
-    void this.#replica.giveBack(this.#scope, this.id)
+    void this.#replica.returnToken(this.#scope, this.id)
   }
 
   /** Whether the commit has spent the token, and no write has used it yet. */
@@ -81,6 +81,6 @@ export class Spending {
    */
   giveBackIfUnused(mark: KnownMark | undefined): void {
     if (this.#hasSucceeded && mark?.spentBy !== this.id)
-      void this.#replica.giveBack(this.#scope, this.id)
+      void this.#replica.returnToken(this.#scope, this.id)
   }
 }

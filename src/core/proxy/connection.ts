@@ -55,7 +55,7 @@ export class ClientConnection {
   }
 
   /** Counts a pipelined request. Returns false if too many are waiting. */
-  mayPipeline(res: ServerResponse): boolean {
+  countPipelined(res: ServerResponse): boolean {
     if (this.#waiting >= MAX_PIPELINED) return false
     this.#waiting++
     res.once('socket', () => this.#waiting--)

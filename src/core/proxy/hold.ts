@@ -3,7 +3,7 @@
  * settings. The write's tokens are not recorded during the hold.
  */
 import type { Fencing } from './dependencies.ts'
-import type { Compare } from './plan.ts'
+import type { FencePlan } from './plan.ts'
 
 export interface Hold {
   /** Resolves to whether the hold ended in time. Undefined if the write is refused at once. */
@@ -15,7 +15,7 @@ export interface Hold {
 /** The hold on a write. Undefined if its tokens may be compared with their marks now. */
 export function holdOf(
   { firstSession, renames, settleTime, isDisputed }: Fencing,
-  { labels, rules }: Compare,
+  { labels, rules }: FencePlan,
 ): Hold | undefined {
   if (firstSession?.isAwaited === true)
     return {

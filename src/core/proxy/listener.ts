@@ -163,7 +163,7 @@ export function createListener(
       req.resume()
       return
     }
-    if (res.socket === null && !connection.mayPipeline(res)) {
+    if (res.socket === null && !connection.countPipelined(res)) {
       events.pipelineTooLong(req, TOO_MANY_PIPELINED)
       req.socket.destroy()
       return

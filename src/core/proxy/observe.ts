@@ -9,10 +9,10 @@ import { authorize } from './authorize.ts'
 import type { WriteDependencies } from './dependencies.ts'
 import { holdOf } from './hold.ts'
 import type { Observed } from './open-observed.ts'
-import { unfencedTraffic, type Compare } from './plan.ts'
+import { unfencedTraffic, type FencePlan } from './plan.ts'
 import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
-import { partsOf, verifyThen } from './verify.ts'
+import { createParts, verifyThen } from './verify.ts'
 
 type ObservedDecision = Exclude<ForwardedWrite['decision'], 'read'>
 
@@ -20,7 +20,7 @@ export async function observeWrite(
   deps: WriteDependencies,
   settings: ProxySettings,
   request: Request,
-  plan: Compare,
+  plan: FencePlan,
 ): Promise<ForwardedWrite | undefined> {
   const { fence, events, unfenced, openObserved } = deps
   const { path, claims, rules, route } = plan
@@ -39,7 +39,7 @@ export async function observeWrite(
     })
   }
 
-  const parts = partsOf(plan, deps.clients, request)
+  const parts = createParts(plan, deps.clients, request)
   const [write] = parts
   const pending = decide(deps, settings, request, plan, parts)
   const isAccepted = Promise.resolve(pending).then((decision) => decision === 'accepted')
@@ -62,7 +62,7 @@ export async function observeWrite(
   // not depend on the fence's decision.
   if (outcome.kind !== 'responded') deps.respond(request, endedAs('skipped'))
   const [decision] = await Promise.all([pending, overlaps])
-  if (decision === 'accepted' && outcome.kind === 'unsent') await fence.giveBack(write)
+  if (decision === 'accepted' && outcome.kind === 'unsent') await fence.returnToken(write)
   return endedAs(decision)
 }
 
@@ -71,7 +71,7 @@ function decide(
   deps: WriteDependencies,
   settings: ProxySettings,
   request: Request,
-  plan: Compare,
+  plan: FencePlan,
   parts: Parts,
 ): ObservedDecision | Promise<ObservedDecision> {
   const { fence, events } = deps

@@ -18,9 +18,9 @@ import { claimsOf, type Claims } from './claims.ts'
 import type { TokenHeader } from './token-header.ts'
 import type { Traffic } from './upstream/traffic.ts'
 
-export type Plan = Refuse | Forward | Compare
+export type Plan = RefusePlan | ForwardPlan | FencePlan
 
-export interface Refuse {
+export interface RefusePlan {
   readonly kind: 'refuse'
   /** The rules of the request's routes. Undefined if it has no route, or the route is unknown. */
   readonly rules: Rules | undefined
@@ -30,7 +30,7 @@ export interface Refuse {
 }
 
 /** The request skips the fence. */
-export interface Forward {
+export interface ForwardPlan {
   readonly kind: 'forward'
   readonly rules: Rules | undefined
   /** What is known about the write. Undefined for a read, which no route covers. */
@@ -49,7 +49,7 @@ export interface Forward {
 const REPEATABLE: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS'])
 
 /** The fence compares the tokens. With `observe`, its decision is only reported. */
-export interface Compare {
+export interface FencePlan {
   readonly kind: 'fence' | 'observe'
   readonly rules: Rules
   readonly path: string
@@ -162,11 +162,11 @@ export class Planner {
 }
 
 function letPass(
-  { rules, info, result }: Refuse,
+  { rules, info, result }: RefusePlan,
   head: RequestHead,
   path: string,
   isExempt: boolean,
-): Forward {
+): ForwardPlan {
   return { kind: 'forward', rules, info, result, isExempt, path, traffic: unfencedTraffic(head) }
 }
 

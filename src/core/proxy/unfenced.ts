@@ -1,7 +1,7 @@
 import { outcomeOf } from '../../base/outcome.ts'
 import { forwarded, type ForwardedWrite } from './write-event.ts'
 import type { SendOptions } from './forward.ts'
-import { UNROUTED, type Forward, type Plan } from './plan.ts'
+import { UNROUTED, type ForwardPlan, type Plan } from './plan.ts'
 import type { ProxyEvents } from './events.ts'
 import { respondToRead } from './response.ts'
 import type { Request } from './request.ts'
@@ -24,7 +24,7 @@ export class Unfenced {
   async forward(
     request: Request,
     settings: ProxySettings,
-    plan: Forward,
+    plan: ForwardPlan,
   ): Promise<ForwardedWrite | undefined> {
     const { path, traffic, info: write, result } = plan
     if (write === undefined) {

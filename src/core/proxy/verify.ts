@@ -7,11 +7,11 @@ import type { Seals, TokenRejection } from '../fence/seal.ts'
 import { Write } from '../fence/write.ts'
 import type { Clients } from '../../http/client.ts'
 import type { Claims } from './claims.ts'
-import type { Compare } from './plan.ts'
+import type { FencePlan } from './plan.ts'
 import { describeSender } from './sender.ts'
 import type { Request } from './request.ts'
 
-type Verified = Rejected<TokenRejection> | undefined
+type MaybeRejected = Rejected<TokenRejection> | undefined
 
 interface Verifier {
   readonly seals: Seals | undefined
@@ -21,7 +21,11 @@ interface Verifier {
 }
 
 /** Creates the parts of a write: one `Write` for each of its scopes. */
-export function partsOf({ claims, rules }: Compare, clients: Clients, request: Request): Parts {
+export function createParts(
+  { claims, rules }: FencePlan,
+  clients: Clients,
+  request: Request,
+): Parts {
   const sender = () => describeSender(clients, request)
   const once = rules.repeat === 'once'
   return claims.map(({ scope, token, route }) => new Write(scope, token, route, once, sender)) as [
@@ -40,9 +44,10 @@ export function verifyThen<T>(
   claims: Claims,
   parts: Parts,
   compare: () => T | Promise<T>,
-): Verified | T | Promise<Verified | T> {
+): MaybeRejected | T | Promise<MaybeRejected | T> {
   const rejected = verify(verifier, config, claims, parts)
-  if (rejected instanceof Promise) return rejected.then<Verified | T>((found) => found ?? compare())
+  if (rejected instanceof Promise)
+    return rejected.then<MaybeRejected | T>((found) => found ?? compare())
   return rejected ?? compare()
 }
 
@@ -56,7 +61,7 @@ function verify(
   { legacy }: Config,
   claims: Claims,
   parts: Parts,
-): Verified | Promise<Verified> {
+): MaybeRejected | Promise<MaybeRejected> {
   if (seals === undefined) return undefined
   const checks = claims.map((claim) =>
     claim.seal === undefined && legacy.includes('bare-tokens')
@@ -64,7 +69,7 @@ function verify(
       : seals.verifyToken(claim.scope, claim),
   )
   if (checks.every((check) => check === undefined)) return undefined
-  return whenAll(checks, (reasons): Verified | Promise<Verified> => {
+  return whenAll(checks, (reasons): MaybeRejected | Promise<MaybeRejected> => {
     for (const [i, write] of parts.entries()) {
       const reason = reasons[i]
       if (reason === undefined) continue

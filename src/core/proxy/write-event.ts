@@ -79,7 +79,7 @@ export interface ForwardedWrite extends Identified {
    */
   readonly result: Result
   readonly outcome: Outcome
-  /** How long the write waited for the upstream. See `Facts.upstreamMs`. */
+  /** How long the write waited for the upstream. See `ExchangeFacts.upstreamMs`. */
   readonly upstreamMs: number | undefined
 }
 

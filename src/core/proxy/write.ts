@@ -4,7 +4,7 @@
  * Steps return a promise only if they have to wait. An owner's ordinary write is compared, admitted
  * and sent in one turn of the event loop.
  */
-import { outcomeOf, type Facts } from '../../base/outcome.ts'
+import { outcomeOf, type ExchangeFacts } from '../../base/outcome.ts'
 import { settleMsAfter } from '../../base/settle.ts'
 import { Admission } from '../fence/admission.ts'
 import { onDisconnect } from '../../http/disconnect.ts'
@@ -12,18 +12,18 @@ import { forwarded, disconnected, refused, type WriteEvent } from './write-event
 import { authorize } from './authorize.ts'
 import type { WriteDependencies } from './dependencies.ts'
 import { holdOf } from './hold.ts'
-import type { Compare } from './plan.ts'
+import type { FencePlan } from './plan.ts'
 import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
 import { withBuffer } from './upstream/buffered-upload.ts'
-import { partsOf, verifyThen } from './verify.ts'
+import { createParts, verifyThen } from './verify.ts'
 
 /** Resolves to the write's final event, or to `replan` if a reload may have changed its plan. */
 export async function handleWrite(
   deps: WriteDependencies,
   settings: ProxySettings,
   request: Request,
-  plan: Compare,
+  plan: FencePlan,
 ): Promise<WriteEvent | 'replan'> {
   const { fence, barrier, openWrites, events, mayContinue } = deps
   const { path, claims, rules, labels } = plan
@@ -35,7 +35,7 @@ export async function handleWrite(
     const { scope, token } = unauthorized.claim
     return refused(route, { route, scope, token }, unauthorized.result, unauthorized)
   }
-  const parts = partsOf(plan, deps.clients, request)
+  const parts = createParts(plan, deps.clients, request)
   const admission = new Admission(fence, barrier, parts, {
     routes: labels,
     settle: rules.settle,
@@ -74,7 +74,7 @@ export async function handleWrite(
     let turn = admission.turn()
     if (turn instanceof Promise) turn = await wait(deps, request, admission, 'barrier', turn)
     if (turn !== 'go') {
-      await fence.giveBack(write)
+      await fence.returnToken(write)
       if (turn === 'abandoned') return disconnected(route, write, 'barrier')
       return refused(route, write, turn, undefined, turn === 'busy' ? 'barrier_timeout' : undefined)
     }
@@ -107,7 +107,7 @@ export async function handleWrite(
     }
     const outcome = outcomeOf(facts)
     if (facts !== OVERTAKEN) events.exchanged(request, settings, write.route, sentAt, outcome)
-    if (facts.sent === 'nothing') await fence.giveBack(write)
+    if (facts.sent === 'nothing') await fence.returnToken(write)
     if (admission.outOfOrder !== undefined)
       return refused(
         route,
@@ -122,10 +122,10 @@ export async function handleWrite(
   }
 }
 
-const OVERTAKEN: Facts = { sent: 'nothing', endedBy: 'overtaken' }
+const OVERTAKEN: ExchangeFacts = { sent: 'nothing', endedBy: 'overtaken' }
 
 /** The facts to assume if the upstream client throws: anything may have been sent. */
-const FAILED: Facts = { sent: 'part', endedBy: 'upstream' }
+const FAILED: ExchangeFacts = { sent: 'part', endedBy: 'upstream' }
 
 /** Awaits a step while watching the client. If the client disconnects, the write is never sent. */
 async function wait<T>(

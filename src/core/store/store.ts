@@ -29,7 +29,7 @@ import type { Maintenance } from './maintenance.ts'
  */
 export interface Store {
   /** The maximum number of changes in one commit. All kinds of change count, except evictions. */
-  readonly maxRaises: number
+  readonly maxChanges: number
 
   /** Deletes and lowers marks. Commits only raise them. */
   readonly maintenance: Maintenance
@@ -299,7 +299,7 @@ export interface SharedStore extends Store {
    */
   importGeneration(generation: bigint): Promise<void>
 
-  /** Stores up to `maxRaises` keys for `importedKey`. Rejects with a `StoreError`. */
+  /** Stores up to `maxChanges` keys for `importedKey`. Rejects with a `StoreError`. */
   importKeys(keys: readonly ImportedKey[]): Promise<void>
 
   /**

@@ -25,7 +25,7 @@ export interface Context {
   readonly overview?: Partial<Overview> | undefined
 }
 
-interface Facts extends Pick<Overview, 'launch' | 'leases' | 'upstream'> {
+interface RemedyValues extends Pick<Overview, 'launch' | 'leases' | 'upstream'> {
   readonly who: string
   readonly request: string
   readonly scope: string
@@ -36,7 +36,7 @@ interface Facts extends Pick<Overview, 'launch' | 'leases' | 'upstream'> {
   readonly declares: boolean
 }
 
-type Remedy = (facts: Facts) => Advice[]
+type Remedy = (facts: RemedyValues) => Advice[]
 
 /** `cause` is a key of `REMEDIES`, or an HTTP status from the API. */
 export function remedyFor(cause: string, context: Context = {}): Advice[] {
@@ -312,7 +312,7 @@ function ifStill(who: string, verb: string): string {
   return `If ${who} still ${verb}${isList ? '' : 's'}`
 }
 
-function sendToken({ who, patterns, launch, leases }: Facts): Advice {
+function sendToken({ who, patterns, launch, leases }: RemedyValues): Advice {
   const withoutLock = leases ? '' : ' If you have no lock service, start the proxy with --leases.'
   if (patterns === undefined || launch === undefined) {
     const how = leases
@@ -334,7 +334,7 @@ function sendToken({ who, patterns, launch, leases }: Facts): Advice {
   }
 }
 
-function allowName(launch: Facts['launch']): string {
+function allowName(launch: RemedyValues['launch']): string {
   const file = fileWithRoutes(launch)
   const list = file ? `declare in ${file}, and reload` : (launch?.given?.variable ?? '--declare')
   return `Only if the job changes data that no other name protects, add its name to ${list}.`
@@ -345,12 +345,12 @@ function nameAllowed(patterns: readonly string[]): string {
   return `The allowed ${names.length > 1 ? 'names are' : 'name is'} ${listFirst(names, 10)}.`
 }
 
-function fitRoutes({ who, request }: Facts): Advice[] {
+function fitRoutes({ who, request }: RemedyValues): Advice[] {
   const why = 'fencing-proxy check with that path tells what does not fit.'
   return [{ what: `Make the routes fit ${request}, or correct ${who}. ${KEEP_SCOPES}`, why }]
 }
 
-function findOldOwner({ who }: Facts): Advice[] {
+function findOldOwner({ who }: RemedyValues): Advice[] {
   return [
     {
       what: `Find out why ${who} has an old token, and stop it if it is a former owner. If your lock service has begun to count again, ${NEW_GENERATION}`,
@@ -368,7 +368,7 @@ function readApiLog(): Advice[] {
  * The steps that recover from lost marks, with any store. Only the operator can know which
  * generation is high enough.
  */
-function resume(unlessHarmless: string, { launch, leases }: Facts): Advice[] {
+function resume(unlessHarmless: string, { launch, leases }: RemedyValues): Advice[] {
   const workers = leases
     ? ''
     : ' With generation 1, the workers must send 1.N instead of N, but only for locks that they take from now on.'

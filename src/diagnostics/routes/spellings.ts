@@ -75,11 +75,13 @@ function keptDots(sources: readonly Source[]): string[] {
  * `otherTest` in the second.
  */
 function sharedValues(sources: readonly Source[], test: Test, otherTest: Test): [Source, Source][] {
-  const partsOf = (source: Source, passes: Test) =>
+  const valuePartsPassing = (source: Source, passes: Test) =>
     valueParts(source.route).filter((part) => passes(part, source))
-  const others = indexTemplates(sources.filter((one) => partsOf(one, otherTest).length > 0))
+  const others = indexTemplates(
+    sources.filter((one) => valuePartsPassing(one, otherTest).length > 0),
+  )
   return sources.flatMap((source) =>
-    partsOf(source, test).flatMap((part): [Source, Source][] => {
+    valuePartsPassing(source, test).flatMap((part): [Source, Source][] => {
       const sample = sampleScope(source.route, part)
       const sharing = others.candidates(sample).find((other) => {
         const values = other === source ? undefined : extractValues(other, sample)

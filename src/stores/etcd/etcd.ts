@@ -156,7 +156,7 @@ interface View {
 }
 
 class EtcdStore implements SharedStore {
-  readonly maxRaises = MAX_STEPS
+  readonly maxChanges = MAX_STEPS
   readonly count = cachedCount(() => this.#reader.count())
   readonly maintenance: EtcdMaintenance
   readonly #reader: EtcdReader

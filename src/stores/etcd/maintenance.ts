@@ -82,7 +82,7 @@ export class EtcdMaintenance implements Maintenance {
   async unused(marks: readonly ScopeMark[]): Promise<ScopeMark[]> {
     const { state } = await this.#read()
     const unused: ScopeMark[] = []
-    for (const part of partsOf(marks)) {
+    for (const part of splitBySize(marks)) {
       const success = part.map((mark) => this.#ifUnused(mark, state.floor, []))
       const { responses } = await this.#send({ success })
       unused.push(...part.filter((_, i) => wasUnused(responses[i])))
@@ -92,7 +92,7 @@ export class EtcdMaintenance implements Maintenance {
 
   async prune(marks: readonly ScopeMark[], floor: Token): Promise<number> {
     let deleted = 0
-    for (const part of partsOf(marks)) deleted += await this.#prune(part, floor)
+    for (const part of splitBySize(marks)) deleted += await this.#prune(part, floor)
     return deleted
   }
 
@@ -172,9 +172,9 @@ function wasUnused(response: Parameters<typeof inner>[0]): boolean {
 }
 
 /** Splits a batch until each part fits in `MAX_SCOPE_BYTES`, or is a single mark. */
-function partsOf(marks: readonly ScopeMark[]): (readonly ScopeMark[])[] {
+function splitBySize(marks: readonly ScopeMark[]): (readonly ScopeMark[])[] {
   const size = marks.reduce((sum, { scope }) => sum + Buffer.byteLength(scope), 0)
   if (size <= MAX_SCOPE_BYTES || marks.length === 1) return [marks]
   const half = marks.length >> 1
-  return [...partsOf(marks.slice(0, half)), ...partsOf(marks.slice(half))]
+  return [...splitBySize(marks.slice(0, half)), ...splitBySize(marks.slice(half))]
 }

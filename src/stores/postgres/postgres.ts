@@ -50,7 +50,7 @@ export function openPostgres(settings: PostgresSettings, events: StoreEvents): S
  * so it takes one round trip and works through connection poolers.
  */
 class PostgresStore implements SharedStore {
-  readonly maxRaises = 100
+  readonly maxChanges = 100
   readonly count = cachedCount(() => this.#count())
   readonly maintenance: PostgresMaintenance
   readonly #events: StoreEvents

@@ -67,7 +67,7 @@ export async function openOrWait<E extends Opened>(
 }
 
 export class DeferredStore implements EmbeddedStore {
-  readonly maxRaises = 1000
+  readonly maxChanges = 1000
   readonly #open: () => Promise<Opened>
   readonly #events: StoreEvents
   /** Whether an attempt that failed with this error is repeated. */

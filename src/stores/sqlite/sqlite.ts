@@ -44,7 +44,7 @@ interface Waiting {
  * replica evicts like any other.
  */
 export class SqliteStore implements EmbeddedStore {
-  readonly maxRaises = 1000
+  readonly maxChanges = 1000
   readonly maintenance: Maintenance = {
     status: async () => ({ ...(await this.#call('floors', undefined)), hasOlderVersion: false }),
     scan: (prefix) => pages((after) => this.#call('scan', [prefix, after])),

@@ -275,10 +275,11 @@ class Marks {
     for (const id of evicts) this.#sql.evict.run(id)
     if (evicts.length > 0) this.#sql.clearLeftBehind.run()
     for (const scope of presenceDeletes) this.#sql.deletePresence.run(scope)
-    for (const { scope, by } of returns) this.#sql.giveBack.run(scope, by)
+    for (const { scope, by } of returns) this.#sql.returnToken.run(scope, by)
     const raised = raises.map((raise) => this.#raise(raise))
     for (const lease of leasePuts) this.#putLease(lease)
-    for (const { scope, token } of leaseDeletes) this.#sql.deleteLease.run(scope, ...partsOf(token))
+    for (const { scope, token } of leaseDeletes)
+      this.#sql.deleteLease.run(scope, ...tokenColumns(token))
     if (evictsSelf) {
       this.#sql.deleteAllPresences.run()
       this.#sql.recordStop.run()
@@ -334,7 +335,7 @@ class Marks {
   /** The token of a new lease, or undefined if the scope has used up its tokens. */
   #issue(scope: string, mark: Token | undefined, { id }: LeaseTerms): Token | undefined {
     if (mark === undefined) return firstToken(this.#floors)
-    const isIssued = this.#sql.findLease.get(scope, id, ...partsOf(mark)) !== undefined
+    const isIssued = this.#sql.findLease.get(scope, id, ...tokenColumns(mark)) !== undefined
     return isIssued ? mark : nextToken(mark)
   }
 
@@ -399,7 +400,7 @@ function prepare(db: Database) {
     ),
     deletePresence: db.prepare<[string]>(`UPDATE marks SET presence = ${NONE} WHERE scope = ?`),
     deleteAllPresences: db.prepare(`UPDATE marks SET presence = ${NONE} WHERE presence <> ${NONE}`),
-    giveBack: db.prepare<[string, string]>(
+    returnToken: db.prepare<[string, string]>(
       'UPDATE marks SET spent_by = NULL WHERE scope = ? AND spent_by = ?',
     ),
     leftBehind: db
@@ -477,7 +478,7 @@ const SELECT_LEASES = `
   SELECT scope, id, generation, number, holder, ttl_ms, granted_at, renewed_at, sealed
   FROM leases JOIN marks USING (scope, generation, number)`
 
-function partsOf(token: Token): [generation: bigint, number: bigint] {
+function tokenColumns(token: Token): [generation: bigint, number: bigint] {
   const { generation, number } = splitToken(token)
   return [generation, number]
 }

@@ -5,7 +5,7 @@ import { RequestHeaders } from '../../http/headers.ts'
 import { pathNamesResource } from '../../diagnostics/routes/resource-path.ts'
 import type { Recorder } from '../../diagnostics/records/recorder.ts'
 import type { ForwardedWrite, Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
-import { unfencedTraffic, type Compare, type Plan } from '../../core/proxy/plan.ts'
+import { unfencedTraffic, type FencePlan, type Plan } from '../../core/proxy/plan.ts'
 import type { Request } from '../../core/proxy/request.ts'
 import type { ReportDependencies, ReportSettings } from './dependencies.ts'
 
@@ -77,7 +77,7 @@ const CHANGING: ReadonlySet<string> = new Set(['POST', 'PUT', 'PATCH', 'DELETE']
 function recordNames(
   { names }: Recorder<Request>,
   { method }: Request,
-  { route, path }: Compare,
+  { route, path }: FencePlan,
   { decision, outcome }: ForwardedWrite,
   scopes: readonly string[],
 ): void {

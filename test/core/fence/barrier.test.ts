@@ -162,13 +162,13 @@ test('a write waits for older ones at other replicas, and for those here too', a
   const older = send(41)
   const first = arrive(42, { elsewhere: true })
   assert.equal(barrier.waitsElsewhere(SCOPE), true)
-  barrier.clear(SCOPE)
+  barrier.stopWaitingForReplicas(SCOPE)
   assert.equal(barrier.waitsElsewhere(SCOPE), false)
   assert.equal(await first.turn(), 'pending')
   const second = arrive(42, { elsewhere: true })
   older.end()
   assert.deepEqual([await first.turn(), await second.turn()], ['pending', 'pending'])
-  barrier.clear(SCOPE)
+  barrier.stopWaitingForReplicas(SCOPE)
   assert.deepEqual([await first.turn(), await second.turn()], ['go', 'go'])
 })
 
@@ -303,9 +303,9 @@ test('a stop refuses a waiting write as soon as its turn is known to come too la
 
 test('after a halt, no write gets its turn', async () => {
   const { barrier, arrive } = start()
-  assert.equal(barrier.isHalted, false)
-  barrier.halt()
-  assert.deepEqual([barrier.isHalted, await arrive(41).turn()], [true, 'pending'])
+  assert.equal(barrier.hasStoppedForwarding, false)
+  barrier.stopForwarding()
+  assert.deepEqual([barrier.hasStoppedForwarding, await arrive(41).turn()], [true, 'pending'])
 })
 
 test('the barrier is idle only when every scope has ended and settled', async () => {

@@ -60,7 +60,7 @@ class Link {
     const reach = <T>(call: () => Promise<T>): Promise<T> =>
       this.isCut ? Promise.reject(new StoreError('the store is out of reach')) : call()
     const link: Store = {
-      maxRaises: store.maxRaises,
+      maxChanges: store.maxChanges,
       maintenance: store.maintenance,
       commit: (commit) =>
         reach(async () => {
@@ -515,7 +515,7 @@ test('a replica whose commits are always full becomes the leader all the same', 
       ...SILENT,
       committed() {
         changes++
-        if (!replica.isLeading) void replica.giveBack('/a', 'x')
+        if (!replica.isLeading) void replica.returnToken('/a', 'x')
       },
     },
   )
@@ -524,7 +524,7 @@ test('a replica whose commits are always full becomes the leader all the same', 
     { wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore },
     leader,
   )
-  await replica.giveBack('/a', 'x')
+  await replica.returnToken('/a', 'x')
   await until(() => replica.isLeading)
   assert.ok(changes > 0)
   await replica.stop(true)

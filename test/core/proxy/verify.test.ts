@@ -5,10 +5,10 @@ import type { Config } from '../../../src/config/config.ts'
 import { parsePresented, Seals } from '../../../src/core/fence/seal.ts'
 import { Write } from '../../../src/core/fence/write.ts'
 import type { Claim, Claims } from '../../../src/core/proxy/claims.ts'
-import type { Compare } from '../../../src/core/proxy/plan.ts'
+import type { FencePlan } from '../../../src/core/proxy/plan.ts'
 import type { Clients } from '../../../src/http/client.ts'
 import type { Request } from '../../../src/core/proxy/request.ts'
-import { partsOf, verifyThen } from '../../../src/core/proxy/verify.ts'
+import { createParts, verifyThen } from '../../../src/core/proxy/verify.ts'
 import type { Rules } from '../../../src/core/routing/rules.ts'
 import { StoreError } from '../../../src/core/store/store.ts'
 import { ManualClock } from '../../simulation/world.ts'
@@ -78,7 +78,8 @@ test('a write spends its token exactly if its routes have repeat: once', () => {
   const claims: Claims = [{ scope: 'a', token: ONE, route: 'route', seal: undefined }]
   const unused: object = {}
   const isOnce = (repeat: Rules['repeat']) =>
-    partsOf({ claims, rules: { repeat } } as Compare, unused as Clients, unused as Request)[0].once
+    createParts({ claims, rules: { repeat } } as FencePlan, unused as Clients, unused as Request)[0]
+      .once
   assert.deepEqual([isOnce('once'), isOnce('many')], [true, false])
 })
 

@@ -5,11 +5,11 @@
 import assert from 'node:assert/strict'
 import { EventEmitter } from 'node:events'
 import { test } from 'node:test'
-import type { Facts } from '../../../src/base/outcome.ts'
+import type { ExchangeFacts } from '../../../src/base/outcome.ts'
 import type { Token } from '../../../src/base/token.ts'
 import { OpenWrites } from '../../../src/core/fence/open-writes.ts'
 import type { WriteDependencies } from '../../../src/core/proxy/dependencies.ts'
-import type { Compare } from '../../../src/core/proxy/plan.ts'
+import type { FencePlan } from '../../../src/core/proxy/plan.ts'
 import type { Request } from '../../../src/core/proxy/request.ts'
 import type { ProxySettings } from '../../../src/core/proxy/settings.ts'
 import { handleWrite } from '../../../src/core/proxy/write.ts'
@@ -18,7 +18,7 @@ import { watch } from '../../support/watch.ts'
 
 const SCOPE = '/jobs/17'
 const ROUTES = ['source', 'destination']
-const RESPONDED: Facts = { sent: 'all', status: 200, endedBy: 'upstream' }
+const RESPONDED: ExchangeFacts = { sent: 'all', status: 200, endedBy: 'upstream' }
 
 const settleFor = (afterEndMs: number) => ({
   isConfigured: true,
@@ -35,7 +35,7 @@ async function start(overrides: object = {}) {
   const { fence, barrier } = world.node(0)
   const openWrites = new OpenWrites(world.clock)
   /** The exchanges that have begun. Call one to end it. */
-  const sent: ((facts: Facts) => void)[] = []
+  const sent: ((facts: ExchangeFacts) => void)[] = []
   const upstream = {
     send() {
       const ended = new Promise((resolve) => sent.push(resolve))
@@ -82,7 +82,7 @@ async function start(overrides: object = {}) {
       deps as WriteDependencies,
       settings as object as ProxySettings,
       request as Request,
-      plan as Compare,
+      plan as FencePlan,
     )
     const result = watch(
       ending.then(

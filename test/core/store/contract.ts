@@ -179,11 +179,11 @@ export function storeContract(
       }
     })
 
-    test('a commit accepts maxRaises raises, and returns their results in order', async (t) => {
+    test('a commit accepts maxChanges raises, and returns their results in order', async (t) => {
       const { scope, join } = await begin(t)
       const a = await join()
       const scopes = Array.from(
-        { length: a.store.maxRaises },
+        { length: a.store.maxChanges },
         (_, i) => `${scope}/${(i * 7919) % 10007}`,
       )
       const raises = (rise: number) =>
@@ -522,9 +522,9 @@ export function storeContract(
       // More than a store reads at a time.
       const ended = Array.from({ length: 1_000 }, (_, i) => `${scope}/a${i}`)
       const held = [`${scope}/a`, `${scope}/b`, `${scope}/c`]
-      for (const names of batches([...ended, ...held], a.store.maxRaises))
+      for (const names of batches([...ended, ...held], a.store.maxChanges))
         await a.commit({ raises: names.map((name) => raise(name, terms('id'))) })
-      for (const names of batches(ended, a.store.maxRaises))
+      for (const names of batches(ended, a.store.maxChanges))
         await a.commit({ raises: names.map((name) => raise(name, token('2'))) })
       assert.deepEqual((await a.store.leases(undefined, 2)).map(scopeOf), held.slice(0, 2))
     })

@@ -57,7 +57,7 @@ interface Scope {
  * an instance. Nothing is persisted.
  */
 export class MemoryStore implements SharedStore {
-  readonly maxRaises = 100
+  readonly maxChanges = 100
   readonly maintenance: Maintenance = {
     status: () =>
       this.#open().then(() => ({ ...this.#floors, hasOlderVersion: this.#hasOlderVersion })),

@@ -96,7 +96,7 @@ overEach(3, (server) => {
       const source = await openSqlite(t, file)
       const old = await join(source)
       const raises = Array.from({ length: 10_000 }, (_, i) => raise(`/jobs/${i}`, token('42')))
-      for (const batch of batches(raises, source.maxRaises)) await old.commit({ raises: batch })
+      for (const batch of batches(raises, source.maxChanges)) await old.commit({ raises: batch })
       await old.end()
       await source.close()
 

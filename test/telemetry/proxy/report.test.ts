@@ -1,7 +1,7 @@
 /** What the client, the log, the history and the metrics get for each end of a write. */
 import { test } from 'node:test'
 import type { Legacy } from '../../../src/base/legacy.ts'
-import { outcomeOf, type Facts } from '../../../src/base/outcome.ts'
+import { outcomeOf, type ExchangeFacts } from '../../../src/base/outcome.ts'
 import type { Token } from '../../../src/base/token.ts'
 import { Write } from '../../../src/core/fence/write.ts'
 import type { Clients } from '../../../src/http/client.ts'
@@ -148,7 +148,7 @@ const afterWait =
     )
   }
 
-const exchanged = (facts: Facts) => (staged: Staged) => {
+const exchanged = (facts: ExchangeFacts) => (staged: Staged) => {
   const { report, request, write, last } = staged
   if (facts.endedBy === 'overtaken') last.overtakenBy = MARK
   const outcome = outcomeOf(facts)
@@ -156,7 +156,7 @@ const exchanged = (facts: Facts) => (staged: Staged) => {
   end(staged, forwarded('fenced', ROUTE, write, 'accepted', outcome, undefined))
 }
 
-const unfenced = (facts: Facts) => (staged: Staged) =>
+const unfenced = (facts: ExchangeFacts) => (staged: Staged) =>
   end(staged, forwarded('observed', ROUTE, staged.write, 'accepted', outcomeOf(facts), undefined))
 
 const observed =

@@ -76,7 +76,7 @@ export class Changes {
     this.#queue.push(change)
   }
 
-  giveBack(token: Return): void {
+  returnToken(token: Return): void {
     this.#returns.push(token)
   }
 

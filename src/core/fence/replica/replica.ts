@@ -32,7 +32,7 @@ export class Replica {
     events: ReplicaEvents,
   ) {
     this.#store = store
-    this.#protocol = new Protocol(new Changes(store.maxRaises), settings, clock, events)
+    this.#protocol = new Protocol(new Changes(store.maxChanges), settings, clock, events)
     this.#loop = new CommitLoop(store, this.#protocol, clock)
     this.status = new ReplicaStatus(this.#protocol)
     store.listen((notice) => {
@@ -151,8 +151,8 @@ export class Replica {
   }
 
   /** How many changes one commit can hold. */
-  get maxRaises(): number {
-    return this.#store.maxRaises
+  get maxChanges(): number {
+    return this.#store.maxChanges
   }
 
   /** The current store error. Undefined if the store is healthy. */
@@ -190,9 +190,9 @@ export class Replica {
    * when the store has failed. The change is resent until it is stored, because the client was told
    * to retry, and may do so at another replica. Never rejects.
    */
-  giveBack(scope: string, by: string): Promise<void> {
+  returnToken(scope: string, by: string): Promise<void> {
     return new Promise((done) => {
-      this.#protocol.changes.giveBack({ scope, by, done })
+      this.#protocol.changes.returnToken({ scope, by, done })
       if (this.#protocol.isStopping || !this.isValid) done()
       this.#scheduleChange()
     })

@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { Facts } from '../../../base/outcome.ts'
+import type { ExchangeFacts } from '../../../base/outcome.ts'
 import type { Framing } from '../../../http/framing.ts'
 import type { Request } from '../request.ts'
 import type { BufferedUpload } from './buffered-upload.ts'
@@ -9,8 +9,8 @@ import type { Upload } from './upload.ts'
 
 /**
  * The contract between the proxy and its upstream clients. An exchange is one request to the
- * upstream, with its response. Each exchange reports its `Facts` exactly once: how much was sent,
- * and how the exchange ended. `base/settle.ts` decides from them whether a write has ended.
+ * upstream, with its response. Each exchange reports its `ExchangeFacts` exactly once: how much was
+ * sent, and how the exchange ended. `base/settle.ts` decides from them whether a write has ended.
  */
 
 /** A request to forward, and the response to its client. */
@@ -53,7 +53,7 @@ export interface Outgoing {
   readonly onTakeover?: 'abort' | 'finish' | undefined
   /**
    * Observes the response to a write. Once the request is fully sent, it is called for each part of
-   * the response except the last. Tunnels do not call it. See `Facts` for `upstreamMs`.
+   * the response except the last. Tunnels do not call it. See `ExchangeFacts` for `upstreamMs`.
    */
   readonly progress?: { stillOpen(request: Request, upstreamMs: number): void } | undefined
   /** The request to pass to `progress`. The exchange does not use it otherwise. */
@@ -73,7 +73,7 @@ export interface Exchange {
    * Resolves when the exchange is over, even if the client has disconnected. Never rejects. If the
    * upstream's response has not begun by then, the caller must respond.
    */
-  readonly ended: Promise<Facts>
+  readonly ended: Promise<ExchangeFacts>
   /**
    * Called when a newer owner is waiting. A request that is not fully sent is aborted, unless it
    * may finish (see `Outgoing.onTakeover`). Otherwise the response is read as fast as the upstream

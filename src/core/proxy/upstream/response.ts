@@ -94,7 +94,7 @@ export function passInterim(outgoing: Outgoing, interim: ResponseHead): void {
   socket.write(`${head}\r\n`, 'latin1')
 }
 
-/** See `Facts.grpcStatuses`. */
+/** See `ExchangeFacts.grpcStatuses`. */
 export function readGrpcStatuses(
   head: ResponseHead,
   trailers: readonly string[] | undefined,

@@ -33,7 +33,7 @@ export interface Failure {
   readonly toleratedMs: number
 }
 
-type Facts = Omit<StoreFailing | SourceUnreadable, 'severity'>
+type FailingSource = Omit<StoreFailing | SourceUnreadable, 'severity'>
 
 export function* judgeSources(evidence: Evidence): Iterable<Finding> {
   const { lasting, sessions = [], settlingMs, now } = evidence
@@ -53,7 +53,7 @@ export function* judgeSources(evidence: Evidence): Iterable<Finding> {
 }
 
 /** The stores, histories and replicas that have failed in this check. */
-export function failuresIn(evidence: Evidence): (Failure & { readonly facts: Facts })[] {
+export function failuresIn(evidence: Evidence): (Failure & { readonly facts: FailingSource })[] {
   const { reports, replicas } = evidence
   const troubles = [
     ...reports.flatMap(({ replica, storeTrouble, storeCode, historyTrouble, historyCode }) => [
@@ -74,7 +74,7 @@ export function failuresIn(evidence: Evidence): (Failure & { readonly facts: Fac
   })
 }
 
-function toleratedMsOf(facts: Facts, evidence: Evidence): number {
+function toleratedMsOf(facts: FailingSource, evidence: Evidence): number {
   const { kind, replica } = facts
   const { config, reports, sessions = [] } = evidence
   // A replica that stops closes its port first, and keeps its session until its writes have ended.
@@ -100,7 +100,7 @@ function toleratedMsOf(facts: Facts, evidence: Evidence): number {
  * The code of a failure. Releases up to 0.4.0 send only a sentence, from which this derives the
  * code.
  */
-export function codeOf({ code, trouble }: Pick<Facts, 'code' | 'trouble'>): TroubleCode {
+export function codeOf({ code, trouble }: Pick<FailingSource, 'code' | 'trouble'>): TroubleCode {
   if (code !== undefined) return code
   if (trouble.startsWith('the proxy is stopping')) return 'stop'
   if (trouble.includes(': the store has lost marks')) return 'marks_lost'

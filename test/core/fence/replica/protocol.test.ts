@@ -411,7 +411,7 @@ describe('changes', () => {
     replica.deletePresence('/wanted', true)
     replica.deletePresence('/idle')
     await turn()
-    void replica.giveBack('/a', 'id')
+    void replica.returnToken('/a', 'id')
     void replica.raise(raise('/a', ONE))
     await turn()
     const sent = store.commits.map(({ presenceDeletes, returns }) => [presenceDeletes, returns])
@@ -428,7 +428,7 @@ describe('changes', () => {
     await turn()
     assert.equal(first(), 'resolved')
     const second = watch(
-      Promise.all([replica.giveBack('/a', 'id'), replica.raise(raise('/a', ONE))]),
+      Promise.all([replica.returnToken('/a', 'id'), replica.raise(raise('/a', ONE))]),
     )
     await turn()
     assert.equal(second(), 'resolved')
@@ -436,9 +436,9 @@ describe('changes', () => {
 
   test('no commit exceeds the limit of the store, and each raise gets its own result', async () => {
     const { replica, store } = await startReplica()
-    const tokens = Array.from({ length: store.maxRaises }, (_, i) => token(String(i + 1)))
+    const tokens = Array.from({ length: store.maxChanges }, (_, i) => token(String(i + 1)))
     const raises = tokens.map((to, i) => {
-      if (i < 10) void replica.giveBack(`/returned/${i}`, 'id')
+      if (i < 10) void replica.returnToken(`/returned/${i}`, 'id')
       replica.deletePresence(`/idle/${i}`)
       void replica.deleteLease(`/released/${i}`, ONE)
       return replica.raise(raise(`/${i}`, to))
@@ -493,11 +493,11 @@ describe('changes while the store fails', () => {
     const { replica, store, pass, join } = await startReplica()
     await replica.raise(raise('/a', ONE, { spentBy: 'first' }))
     store.usually = FAIL
-    const returned = watch(replica.giveBack('/a', 'first'))
+    const returned = watch(replica.returnToken('/a', 'first'))
     await pass(VALID_MS - 1)
     assert.equal(returned(), 'pending')
     await pass(1)
-    const late = watch(replica.giveBack('/b', 'first'))
+    const late = watch(replica.returnToken('/b', 'first'))
     await turn()
     assert.deepEqual([returned(), late()], ['resolved', 'resolved'])
     store.usually = APPLY

@@ -114,7 +114,7 @@ describe('commits', () => {
     changes.push(
       replica.raise(raise('c', token('1'))),
       replica.deleteLease('a', token('1')),
-      replica.giveBack('b', 'x'),
+      replica.returnToken('b', 'x'),
     )
     replica.deletePresence('d')
     for (let i = 0; i < 2; i++) {

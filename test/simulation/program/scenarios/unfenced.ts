@@ -32,7 +32,7 @@ export const UNFENCED: Scenarios = {
       it.slowRaises(500)
       for (let write = 0; write < 12; write++) {
         const scopes = Array.from(
-          { length: it.cluster.store.maxRaises },
+          { length: it.cluster.store.maxChanges },
           (_, i) => `/items/${write}-${i}`,
         )
         const request = { line: 'POST /watched', headers: { 'Fencing-Token-Scope': scopes.join() } }

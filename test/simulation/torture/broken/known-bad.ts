@@ -5,7 +5,7 @@ import {
   type OutgoingHttpHeaders,
 } from 'node:http'
 import httpProxy from 'http-proxy-original'
-import type { Facts } from '../../../../src/base/outcome.ts'
+import type { ExchangeFacts } from '../../../../src/base/outcome.ts'
 import type {
   Exchange,
   Forwarder,
@@ -53,9 +53,9 @@ export function createKnownBad(settings: ForwardSettings): Forwarder {
 }
 
 class EventExchange implements Exchange {
-  readonly ended: Promise<Facts>
+  readonly ended: Promise<ExchangeFacts>
   readonly #outgoing: Outgoing
-  #resolve: (ending: Facts) => void = () => undefined
+  #resolve: (ending: ExchangeFacts) => void = () => undefined
   #proxyReq: ClientRequest | undefined
 
   constructor(outgoing: Outgoing) {
@@ -93,7 +93,7 @@ class EventExchange implements Exchange {
     this.#proxyReq?.destroy()
   }
 
-  finish(ending: Facts): void {
+  finish(ending: ExchangeFacts): void {
     this.#resolve(ending)
   }
 }

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../../src/base/clock.ts'
-import type { Facts } from '../../../../src/base/outcome.ts'
+import type { ExchangeFacts } from '../../../../src/base/outcome.ts'
 import type { Write } from '../../../../src/core/fence/write.ts'
 import type { Exchange, Forwarder, Outgoing } from '../../../../src/core/proxy/upstream/exchange.ts'
 import { createForwarder } from '../../../../src/core/proxy/upstream/http1/forward.ts'
@@ -194,7 +194,9 @@ function withoutSeals(store: Store): Store {
 /** Treats a write as ended when its client has disconnected. */
 const endingWithClient = withSend((forwarder, outgoing) => {
   const exchange = forwarder.send(outgoing)
-  const gone = new Promise<Facts>((resolve) => outgoing.res.once('close', () => resolve(FINAL)))
+  const gone = new Promise<ExchangeFacts>((resolve) =>
+    outgoing.res.once('close', () => resolve(FINAL)),
+  )
   const ended = Promise.race([exchange.ended, gone])
   return { ended, overtake: () => exchange.overtake(), abort: () => exchange.abort() }
 })
@@ -204,7 +206,7 @@ const endingWithStatus = (status: number) =>
   withFacts((facts) => (facts.status === status ? FINAL : facts))
 
 /** Changes what each exchange reports. */
-export function withFacts(change: (facts: Facts) => Facts): Partial<Builders> {
+export function withFacts(change: (facts: ExchangeFacts) => ExchangeFacts): Partial<Builders> {
   return withSend((forwarder, outgoing) => {
     const exchange = forwarder.send(outgoing)
     const ended = exchange.ended.then(change)
@@ -212,7 +214,7 @@ export function withFacts(change: (facts: Facts) => Facts): Partial<Builders> {
   })
 }
 
-const FINAL: Facts = { sent: 'all', status: 200, endedBy: 'upstream' }
+const FINAL: ExchangeFacts = { sent: 'all', status: 200, endedBy: 'upstream' }
 
 function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Partial<Builders> {
   return {

@@ -145,7 +145,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
     const others = []
     for (let i = 0; i < 12; i++) others.push(await join(t, etcd))
     await a.commit({ leads: { over: undefined } })
-    const scopes = Array.from({ length: a.store.maxRaises }, (_, i) => `/jobs/${i}`)
+    const scopes = Array.from({ length: a.store.maxChanges }, (_, i) => `/jobs/${i}`)
     for (const other of others) await other.commit({ raises: [raise('/jobs/7', token('0'))] })
 
     // Leases need the most operations.
@@ -176,7 +176,7 @@ describe('etcd, one member', { skip: NO_ETCD }, () => {
       revision = await etcd.revision()
       return revision - before
     }
-    const scopes = Array.from({ length: a.store.maxRaises }, (_, i) => `/jobs/${i}`)
+    const scopes = Array.from({ length: a.store.maxChanges }, (_, i) => `/jobs/${i}`)
     await a.commit({ raises: scopes.map((scope) => raise(scope, token('1'))) })
     assert.equal(await writes(), 1)
     await a.commit({ presenceDeletes: scopes.slice(1) })

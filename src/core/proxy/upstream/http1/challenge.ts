@@ -35,7 +35,7 @@ export function abandonHandshake({ req }: Outgoing): void {
   req.resume().socket.end()
 }
 
-/** See `Facts.hasChallenge`. */
+/** See `ExchangeFacts.hasChallenge`. */
 export function hasChallenge(head: ResponseHead): boolean {
   return head.names.includes('www-authenticate')
 }

@@ -1,4 +1,4 @@
-import type { EndedBy, Facts } from '../../../../base/outcome.ts'
+import type { EndedBy, ExchangeFacts } from '../../../../base/outcome.ts'
 import { READS } from '../../../../config/config.ts'
 import { onDisconnect } from '../../../../http/disconnect.ts'
 import type { Deadlines, Waiting } from '../deadlines.ts'
@@ -52,7 +52,7 @@ interface StopState {
  * response to the client.
  */
 export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
-  readonly ended: Promise<Facts>
+  readonly ended: Promise<ExchangeFacts>
   index = 0
   needsNew = false
   readonly #outgoing: Outgoing
@@ -65,7 +65,7 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
   readonly #response: ResponseWriter
   #phase: Phase = 'collecting'
   #reuse: Reuse = 'no'
-  #resolve: ((facts: Facts) => void) | undefined
+  #resolve: ((facts: ExchangeFacts) => void) | undefined
   #pool: Pool | undefined
   #connection: Connection | undefined
   /** Stops watching the client's socket for a disconnect. */
@@ -364,7 +364,7 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
 
   // The end.
 
-  /** See `Facts.upstreamMs`. */
+  /** See `ExchangeFacts.upstreamMs`. */
   get #upstreamMs(): number | undefined {
     const { sent, lastSentAt } = this.#request
     const needsClient = sent === 'part' && this.#timeouts.awaited !== 'upstream'
@@ -424,7 +424,7 @@ export class HttpExchange implements Exchange, Borrower, Waiting, WriterEvents {
     }
   }
 
-  #finish(facts: Facts): void {
+  #finish(facts: ExchangeFacts): void {
     this.#phase = 'over'
     this.#deadlines.delete(this)
     this.#request.stop()

@@ -6,7 +6,7 @@ import {
 } from 'node:http'
 import type { Socket } from 'node:net'
 import { asError } from '../../../../base/errors.ts'
-import type { EndedBy, Facts } from '../../../../base/outcome.ts'
+import type { EndedBy, ExchangeFacts } from '../../../../base/outcome.ts'
 import { flushHead } from '../../../../http/body.ts'
 import { namesOf } from '../../../../http/headers.ts'
 import { connectorTo, type Connect } from '../connect.ts'
@@ -77,17 +77,17 @@ export function createTunnel(settings: PinningSettings): Forwarder {
 const MAX_CHALLENGES = 4
 
 class Tunnel implements Exchange {
-  readonly ended: Promise<Facts>
+  readonly ended: Promise<ExchangeFacts>
   readonly #outgoing: Outgoing
   readonly #settings: ForwardSettings
   readonly #frames = new FrameScanner()
-  #resolve: (facts: Facts) => void = () => undefined
+  #resolve: (facts: ExchangeFacts) => void = () => undefined
   #proxyReq: ClientRequest | undefined
   #upstream: Socket | undefined
   #pin: Pin | undefined
   #stopConnecting: (() => void) | undefined
   /** The handshake counts as sent as soon as the connection is open. */
-  #sent: Facts['sent'] = 'nothing'
+  #sent: ExchangeFacts['sent'] = 'nothing'
   #lastSentAt: number | undefined
   #deadline: NodeJS.Timeout
   #isOver = false
@@ -212,7 +212,7 @@ class Tunnel implements Exchange {
     this.#beforeSend(this.#frames.hasMessage(bytes) ? 'messages' : undefined)
   }
 
-  #beforeSend(sent: Facts['sent'] | undefined): void {
+  #beforeSend(sent: ExchangeFacts['sent'] | undefined): void {
     const { mayContinue, lastCheck } = this.#outgoing
     const isFirst = this.#sent === 'nothing' && !this.#isOver
     if (mayContinue?.() === false || (isFirst && lastCheck?.mayBegin() === false)) this.abort()
@@ -307,7 +307,7 @@ class Tunnel implements Exchange {
     else if (res.headersSent) drop(req.socket)
   }
 
-  #finish(endedBy: EndedBy, more: Pick<Facts, 'status' | 'cause' | 'detail'>): void {
+  #finish(endedBy: EndedBy, more: Pick<ExchangeFacts, 'status' | 'cause' | 'detail'>): void {
     this.#isOver = true
     clearTimeout(this.#deadline)
     this.#outgoing.req.socket

@@ -6,7 +6,7 @@ import type { Duplex } from 'node:stream'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { WebSocket, WebSocketServer } from 'ws'
-import type { Facts } from '../../../../../src/base/outcome.ts'
+import type { ExchangeFacts } from '../../../../../src/base/outcome.ts'
 import { createTunnel } from '../../../../../src/core/proxy/upstream/http1/tunnel.ts'
 import {
   ROUTE,
@@ -639,7 +639,7 @@ test('an upgrade that a newer owner has overtaken before it was sent never reach
     maxConnectionAgeMs: 5_000,
   })
   t.after(() => tunnel.close())
-  const endings: Promise<Facts>[] = []
+  const endings: Promise<ExchangeFacts>[] = []
   const server = http.createServer()
   server.on('upgrade', (req: IncomingMessage, socket: Socket, head: Buffer) => {
     const exchange = tunnel.send({
