@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { leased, release } from '../core/lease/asks.ts'
 import { CLI } from '../support/built.ts'
+import { request, until } from '../support/harness.ts'
 import type { Program, Started } from '../support/program.ts'
 
 /** Runs a command with the configuration of `program`. `output` has standard error first. */
@@ -26,6 +27,15 @@ export async function assertCommand(program: Program, line: string, code: number
 export async function stop({ child, ended }: Program): Promise<void> {
   child.kill('SIGTERM')
   assert.equal((await ended).code, 0)
+}
+
+/**
+ * Waits until the history responds to a query, before which it writes its pending entries. A stop waits only a second
+ * for that, and a new history on a busy disk can need longer.
+ */
+export async function historyWritten({ adminPort }: Started): Promise<void> {
+  const responds = async () => (await request(adminPort, { path: '/history' })).status === 200
+  await until(responds, 'the history responds')
 }
 
 /** Takes and releases a lease. Returns its sealed token. */

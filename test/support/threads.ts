@@ -2,7 +2,9 @@
  * Runs the code of the store's and the history's threads in the test's own thread. The files and messages are the same.
  * Starting the two threads would be three quarters of the CPU time of starting a proxy.
  */
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { MessageChannel, type MessagePort, type Worker } from 'node:worker_threads'
+import { monotonicClock, type Clock } from '../../src/base/clock.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import { openStore } from '../../src/stores/open.ts'
 import { keepStoreThread } from '../../src/stores/sqlite/thread.ts'
@@ -22,9 +24,46 @@ export const WITHOUT_THREADS: Pick<Builders, 'store' | 'history'> = {
     }),
 }
 
+/** How many messages the store, the history and their callers have sent. */
+let messages = 0
+
+/**
+ * A clock whose timers wait until the store and the history have responded. Without threads, a slow disk blocks the
+ * event loop, and a timeout would then fire before the response is read.
+ */
+export const PATIENT_CLOCK: Clock = {
+  ...monotonicClock,
+  after(ms, then) {
+    let isCancelled = false
+    const fire = async () => {
+      for (let before = -1; before !== messages;) {
+        before = messages
+        // In two turns, a pending message arrives, and its response is sent.
+        await nextTurn()
+        await nextTurn()
+      }
+      if (!isCancelled) then()
+    }
+    const cancel = monotonicClock.after(ms, () => void fire())
+    return () => {
+      isCancelled = true
+      cancel()
+    }
+  },
+}
+
+function countMessages(port: MessagePort): void {
+  const post = port.postMessage.bind(port)
+  port.postMessage = (...args) => {
+    messages++
+    post(...args)
+  }
+}
+
 /** A port has all methods of a `Worker` that the store and the history call. */
 function inThisThread(serve: (port: MessagePort) => void): Worker {
   const { port1: outside, port2: inside } = new MessageChannel()
+  for (const port of [outside, inside]) countMessages(port)
   // As with a thread, only the outer side decides whether the process may exit.
   inside.ref = () => undefined
   serve(inside)

@@ -6,18 +6,18 @@ import assert from 'node:assert/strict'
 import { mkdir, readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
-import { monotonicClock } from '../../../src/base/clock.ts'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { hasRemedy, remedyFor } from '../../../src/diagnostics/remedies/remedies.ts'
 import type { Overview } from '../../../src/diagnostics/views.ts'
 import { getJson } from '../../admin/ask.ts'
 import { command } from '../../cli/console.ts'
-import { stop } from '../../cli/operator.ts'
+import { historyWritten, stop } from '../../cli/operator.ts'
 import { acquire, leased, release } from '../../core/lease/asks.ts'
 import { filesIn } from '../../docs/pages.ts'
 import { freePort } from '../../support/free-port.ts'
 import { request, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
+import { PATIENT_CLOCK } from '../../support/threads.ts'
 import { HOUR, MINUTE, stage, type Stage } from '../status/stage.ts'
 import { openTerminal, printed, type Terminal } from './terminal.ts'
 
@@ -92,6 +92,7 @@ async function deploy(t: TestContext, changes: Partial<FileSettings> = {}) {
     },
 
     async restart(meanwhile?: () => Promise<unknown>, others: Partial<FileSettings> = {}) {
+      await historyWritten(running)
       await stop(running)
       await meanwhile?.()
       Object.assign(settings, others)
@@ -239,7 +240,7 @@ staging(
   { others: ['show', 'release'] },
   async (t, terminal) => {
     let skippedMs = 0
-    const clock = { ...monotonicClock, now: () => performance.now() + skippedMs }
+    const clock = { ...PATIENT_CLOCK, now: () => performance.now() + skippedMs }
     const it = await stage(t, { leases: {} }, {}, { clock })
     const dead = await leased(it.port, { scope: '/jobs/17', holder: "a's worker", ttl: '24h' })
     await it.send('PUT /jobs/17/state', dead.token)

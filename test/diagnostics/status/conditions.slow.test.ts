@@ -5,13 +5,13 @@ import { mkdir, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test } from 'node:test'
 import Database from 'better-sqlite3'
-import { monotonicClock } from '../../../src/base/clock.ts'
 import { watchPem } from '../../../src/http/net/certificate.ts'
 import type { Builders } from '../../../src/server/builders.ts'
 import { selfSigned } from '../../support/certificate.ts'
 import { startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { withStore } from '../../support/store.ts'
 import { WITHOUT_THREADS } from '../../support/threads.ts'
+import { PATIENT_CLOCK } from '../../support/threads.ts'
 import { conditionsOf, expectConditions } from './conditions.ts'
 import { HOUR, stage } from './stage.ts'
 
@@ -90,7 +90,7 @@ test('a history that cannot be written is reported until it can', async (t) => {
 test('a store is nearly full until it has room', async (t) => {
   let [bytes, skippedMs] = [85, 0]
   const usage = () => Promise.resolve({ bytes, quotaBytes: 100 })
-  const clock = { ...monotonicClock, now: () => monotonicClock.now() + skippedMs }
+  const clock = { ...PATIENT_CLOCK, now: () => performance.now() + skippedMs }
   const store = withStore((opened) => Object.assign(opened, { usage }))
   const it = await stage(t, {}, {}, { ...WITHOUT_THREADS, ...store, clock })
   await expectConditions(it, 'warning store_warning')

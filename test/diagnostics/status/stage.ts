@@ -19,7 +19,7 @@ import {
   type Seen,
 } from '../../support/harness.ts'
 import { assertSnapshot } from '../../support/snapshot.ts'
-import { WITHOUT_THREADS } from '../../support/threads.ts'
+import { PATIENT_CLOCK, WITHOUT_THREADS } from '../../support/threads.ts'
 import { getJson } from '../../admin/ask.ts'
 
 process.env['TZ'] = 'UTC'
@@ -70,7 +70,12 @@ export async function stage(
     const write = (line: string) => void log.push(JSON.parse(line) as Record<string, unknown>)
     const started = await serve(
       configure(changes, given),
-      { ...WITHOUT_THREADS, ...builders, log: (level) => createLog(level, { write }) },
+      {
+        ...WITHOUT_THREADS,
+        clock: PATIENT_CLOCK,
+        ...builders,
+        log: (level) => createLog(level, { write }),
+      },
       [],
       undefined,
       invocationOf({ config: '/etc/fencing.yaml', ...given }, {}),

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { HistoryEntry } from '../../../src/diagnostics/history/history.ts'
 import { getJson } from '../../admin/ask.ts'
-import { assertCommand, command, stop } from '../../cli/operator.ts'
+import { assertCommand, command, historyWritten, stop } from '../../cli/operator.ts'
 import { request, startUpstream, temporaryFolder, write } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
 import { lackingHistory, releasedCli, RELEASES, REPLICA_RELEASES } from '../../support/releases.ts'
@@ -17,6 +17,7 @@ for (const release of REPLICA_RELEASES) {
       const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
       const released = await startProgram(t, url, { folder, cli: await releasedCli(release) })
       for (const token of [41, 1_700_000_000, 42, 42, 43]) await write(released.port, token)
+      await historyWritten(released)
       const entries = await getJson<HistoryEntry[]>(released, '/history?scope=/jobs/17')
       const keepsRecords = RELEASES.indexOf(release) >= RELEASES.indexOf('85e58d5')
       await assertCommand(released, 'status', 1, keepsRecords ? /seems too high/ : /older release/)
@@ -38,6 +39,7 @@ test(
     const first = await startProgram(t, url, { folder, settings })
     await write(first.port, 42)
     await request(first.port, { method: 'PATCH', path: '/jobs/17/legacy' })
+    await historyWritten(first)
     await stop(first)
 
     const released = await startProgram(t, url, { folder, settings, cli })
