@@ -12,14 +12,14 @@ import { freePort } from '../../support/free-port.ts'
 import { until, type Lifetime } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { isStopped } from '../../support/stopped.ts'
+import { POSTGRES_BIN } from './programs.ts'
 
-const PROGRAMS = process.env['POSTGRES_BIN'] ?? postgresqlFolder()
-export const PSQL = path.join(PROGRAMS, 'psql')
+export const PSQL = path.join(POSTGRES_BIN, 'psql')
 const PGBOUNCER = '/usr/sbin/pgbouncer'
 
 /** Why tests over PostgreSQL cannot run here, or false. */
 export const WITHOUT_POSTGRES = lacking(
-  [path.join(PROGRAMS, 'postgres'), PGBOUNCER],
+  [path.join(POSTGRES_BIN, 'postgres'), PGBOUNCER],
   'postgresql pgbouncer',
 )
 
@@ -149,7 +149,7 @@ async function startIn(
       return authority
     },
     async start() {
-      const started = spawn(path.join(PROGRAMS, 'postgres'), ['-D', folder], {
+      const started = spawn(path.join(POSTGRES_BIN, 'postgres'), ['-D', folder], {
         ...identity(),
         cwd: '/',
         stdio: ['ignore', 'ignore', 'pipe'],
@@ -280,7 +280,7 @@ function give(file: string): void {
 
 /** Must not block the event loop, or the store calls of concurrent tests would time out. */
 async function run(program: string, args: readonly string[]): Promise<void> {
-  await promisify(execFile)(path.join(PROGRAMS, program), args, { ...identity(), cwd: '/' })
+  await promisify(execFile)(path.join(POSTGRES_BIN, program), args, { ...identity(), cwd: '/' })
 }
 
 function signal(pid: number, name: NodeJS.Signals): void {
@@ -308,14 +308,5 @@ function parentOf(pid: number): number | undefined {
     return state === 'Z' ? undefined : Number(parent)
   } catch {
     return undefined
-  }
-}
-
-function postgresqlFolder(): string {
-  try {
-    const versions = readdirSync('/usr/lib/postgresql').sort((a, b) => Number(a) - Number(b))
-    return `/usr/lib/postgresql/${versions.at(-1) ?? ''}/bin`
-  } catch {
-    return '/usr/lib/postgresql/bin'
   }
 }

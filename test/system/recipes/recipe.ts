@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict'
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { TestContext } from 'node:test'
 import { PAGES } from '../../docs/pages.ts'
+import { POSTGRES_BIN } from '../../stores/postgres/programs.ts'
 import { pause } from '../../support/pause.ts'
 
 /** The code block whose first line ends in `recipe=NAME`. Tests run the text that readers copy. */
@@ -20,17 +21,9 @@ export function readRecipe(name: string): string {
 export const PATH = [
   path.resolve('test/system/recipes/bin'),
   '/usr/share/zookeeper/bin',
-  ...postgresqlFolders(),
+  POSTGRES_BIN,
   process.env['PATH'] ?? '',
 ].join(':')
-
-function postgresqlFolders(): string[] {
-  try {
-    return readdirSync('/usr/lib/postgresql').map((version) => `/usr/lib/postgresql/${version}/bin`)
-  } catch {
-    return []
-  }
-}
 
 export function isInstalled(command: string): boolean {
   try {
