@@ -2,22 +2,40 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 
-const { npm_command: command, npm_config_global: global } = process.env
+const {
+  npm_command: command,
+  npm_config_global: global,
+  npm_config_install_links: copies,
+} = process.env
+
+/** During a global install, npm's own commands would also work on the global packages. */
+const HERE = ['--global=false', '--prefix', '.']
 
 function fail(message) {
   console.error(message)
-  process.exitCode = 1
+  process.exit(1)
+}
+
+function npm(...args) {
+  const { status } = spawnSync('npm', [...args, ...HERE], {
+    // The standard output of `npm pack` is the name of the package.
+    stdio: [0, 2, 2],
+    // npm refuses this option in a project.
+    env: { ...process.env, npm_config_allow_scripts: undefined },
+  })
+  if (status !== 0) process.exit(status ?? 1)
 }
 
 if (existsSync('node_modules/typescript')) {
-  // The standard output of `npm pack` is the name of the package.
-  process.exitCode =
-    spawnSync('npm', ['run', '--silent', 'build'], { stdio: [0, 2, 2] }).status ?? 1
+  npm('run', '--silent', 'build')
 } else if (global === 'true') {
-  // https://github.com/npm/cli/issues/8440
-  fail(`npm cannot build a package that it installs globally. Run this in a clone:
-  npm ci
-  npm install --global --allow-scripts=better-sqlite3 "./$(npm pack --silent)"`)
+  // npm installs no dependencies for this build: https://github.com/npm/cli/issues/8440
+  if (copies !== 'true')
+    fail(
+      'Add --install-links to this command. Without it, npm installs only a link to its temporary clone.',
+    )
+  npm('ci', '--ignore-scripts', '--include=dev')
+  npm('run', '--silent', 'build')
 } else if (command === 'pack') {
   fail('The program cannot be built without its development dependencies. Run npm ci first.')
 }
