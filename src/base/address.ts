@@ -5,7 +5,6 @@ export interface Address {
   readonly port: number
 }
 
-/** A Unix socket. */
 export interface SocketPath {
   /** An absolute path. */
   readonly path: string

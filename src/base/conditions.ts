@@ -28,7 +28,6 @@ interface Definition {
   readonly severity: 'action' | 'warning' | 'note'
   /** One short sentence. */
   readonly summary: string
-  /** What to do. */
   readonly remedy: string
 }
 
@@ -203,7 +202,6 @@ const CONDITIONS = {
 
 export type ConditionCode = keyof typeof CONDITIONS
 
-/** The fields of a log line. */
 interface Line {
   readonly event: string
   readonly [field: string]: unknown

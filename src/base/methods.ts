@@ -21,7 +21,7 @@ const ALSO_WRITES = /[-_](?:and|or)[-_]|(?:And|Or)[A-Z]|[cC]reate|[uU]pdate|[dD]
 /**
  * Returns the word that suggests that a request only reads: its method or, for a POST, the verb in
  * the last path segment. Only the API's user can know whether it really does. There are few such
- * words, so a caller can keep all that it sees.
+ * words, so storing them needs no limit.
  */
 export function readingWord(method: string, target: string): string | undefined {
   if (method !== 'POST') return isReadOnly(method) ? method : undefined

@@ -11,7 +11,8 @@ export interface ExchangeFacts {
   /**
    * Whole milliseconds from `lastSentAt` to the end of the exchange, without the time spent waiting
    * for the client to read. Undefined for a WebSocket, which stays open for as long as its client
-   * likes. Also undefined if the exchange was waiting for the client's body.
+   * likes. Also undefined if the exchange was waiting for the client's body, or was aborted for a
+   * reason other than `timeout` or `unavailable`.
    */
   readonly upstreamMs?: number | undefined
   /**

@@ -56,8 +56,8 @@ export function readFailureAt(path: string, error: unknown): string {
 }
 
 /**
- * Detects a URL or a connection string that contains a login. It misses other secrets. Use it only
- * for settings that take no secret, and whose errors therefore quote the value.
+ * Detects a URL or a connection string that contains a login, in a value that takes no secret and
+ * would otherwise be quoted. It misses other secrets.
  */
 export function containsLogin(text: string): boolean {
   const beforeHost = text.slice(0, text.lastIndexOf('@') + 1)

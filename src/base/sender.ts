@@ -28,7 +28,7 @@ export interface WriteInfo {
   readonly once?: boolean
   /** The newer token that has taken the scope over. */
   readonly overtakenBy?: Token | undefined
-  /** The issue floor made the write stale, so `overtakenBy` is not the token of any owner. */
+  /** The issue floor made the write stale, so `overtakenBy` is the floor, not an owner's token. */
   readonly isBelowFloor?: boolean
   /** The write is only observed, and was still open when a newer owner's write began. */
   readonly isOverlapped?: boolean

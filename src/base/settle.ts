@@ -15,9 +15,9 @@ export interface SettleRule {
 export function settleMsAfter(facts: ExchangeFacts, rule: SettleRule, now: number): number {
   const { sent, status, lastSentAt = now } = facts
   if (sent === 'nothing') return 0
-  // A response ends a write only if the request was completely sent before it. WebSocket messages
-  // get no response. The exception is a 401 with a challenge, which says that the request has not
-  // been applied (RFC 9110, 15.5.2).
+  // A response ends a write only if the request was completely sent before it. The exception is a
+  // 401 with a challenge, which says that the request has not been applied (RFC 9110, 15.5.2).
+  // WebSocket messages get no response.
   const isAnswered = sent === 'all' || (status === 401 && facts.hasChallenge === true)
   const isLike504 = facts.grpcStatuses?.some(isGrpcTimeout) === true && rule.statuses.includes(504)
   if (isAnswered && status !== undefined && !isLike504) {

@@ -42,7 +42,6 @@ export type Part =
   | { readonly kind: 'query'; readonly name: string; readonly type?: ValueType }
   | { readonly kind: 'host' }
 
-/** Tells the user why a pattern or template is invalid. */
 export interface PatternError {
   readonly error: string
 }

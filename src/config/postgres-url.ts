@@ -107,7 +107,7 @@ export function withoutPassword(url: string): string {
     .replace(SECRET_PARAMETERS, '$1***')
 }
 
-/** Returns a valid URL with `***` in place of everything that may be a secret. */
+/** Puts `***` in place of everything that may be a secret. `url` must pass `isPostgresUrl`. */
 export function printableUrl(url: string): string {
   const path = PARTS.exec(url)?.[5] ?? ''
   const text = withoutPassword(containsLogin(path) ? url.replace(path, `/${MASK}`) : url)

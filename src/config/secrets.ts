@@ -6,8 +6,8 @@ import { isMapping } from './shape.ts'
 type Path = readonly PropertyKey[]
 
 /**
- * The settings that take the path of a secret file. Certificates are included, because one PEM text
- * often contains a certificate and its key.
+ * The settings that take the path of a secret file or directory. Certificates are included, because
+ * one PEM text often contains a certificate and its key.
  */
 const FILES = [
   'tls.cert',

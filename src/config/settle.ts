@@ -27,7 +27,7 @@ interface RouteWaits {
   readonly buffer?: number | undefined
 }
 
-/** The route's buffer size, or 0 if the route buffers nothing. */
+/** 0 if the route buffers nothing. */
 export function bufferBytesOf({ fence }: WaitSettings, route: RouteWaits): number {
   return route.mode === 'pass' ? 0 : (route.buffer ?? fence.bufferBytes ?? 0)
 }

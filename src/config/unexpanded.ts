@@ -36,8 +36,8 @@ export interface UnexpandedPath {
   /** From `findUnexpanded`. */
   readonly syntax: string
   /**
-   * The literal path exists, because an earlier release has stored data there. Refusing the path
-   * would abandon that data.
+   * Whether the literal path exists. An earlier release may have stored data there, and refusing
+   * the path would abandon that data.
    */
   readonly isInUse: boolean
 }

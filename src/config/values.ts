@@ -12,8 +12,8 @@ import {
 import { formatSize, parseSize } from './size.ts'
 
 /**
- * Parse options for a schema that is used once. Without them zod compiles a parser, which takes
- * longer than parsing one configuration.
+ * Parse options. Without them zod compiles a parser, which takes longer than parsing one
+ * configuration.
  */
 export const ONCE = { jitless: true }
 

@@ -12,7 +12,6 @@ export interface YamlError {
   readonly explanation: string
 }
 
-/** An error as the parser reports it. */
 interface ParserError {
   readonly code: ErrorCode
   readonly message: string

@@ -74,8 +74,8 @@ async function finishWithPortClosed(components: Components, time: StopTime): Pro
 /** Renews and releases leases until the other requests have ended. */
 async function finishWithPortOpen(components: Components, time: StopTime): Promise<void> {
   const { listeners, leasing, proxy, clock } = components
-  // Stop accepting on sockets from systemd. If the stop is quick, new connections then wait for the
-  // next start, and nobody is refused.
+  // Pause the sockets from systemd. If the stop is quick, new connections then wait for the next
+  // start, and nobody is refused.
   const paused = listeners.filter(isInherited)
   for (const listener of paused) listener.pause()
   await whenAll([acceptBacklog(components, time), drainConnections(components, time)])
@@ -157,8 +157,8 @@ async function whenAll(steps: readonly Promise<void>[]): Promise<void> {
 }
 
 /**
- * Hands the leadership over, and waits until another replica leads or `deadline` passes. The port
- * stays open meanwhile, because closing it can reset a connection, which would leave a relayed
+ * Hands the leadership over, and waits for another replica to lead, at most until `deadline`. The
+ * port stays open meanwhile, because closing it can reset a connection, which would leave a relayed
  * request with an unknown outcome.
  */
 async function handOver({ replica, clock }: Components, leases: Leases, deadline: number) {

@@ -24,7 +24,7 @@ const KILLED_AFTER_MS = 2_000
 /** The time reserved for closing the history, flushing the log and exiting. */
 const EXIT_MS = 500
 
-/** The bound addresses, as `host:port` or `unix:/path`. `data` may list several, with commas. */
+/** As `host:port` or `unix:/path`. The data port may have several, separated by commas. */
 export interface Addresses {
   readonly data: string
   readonly admin: string

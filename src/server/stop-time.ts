@@ -54,8 +54,8 @@ export class StopTime implements StopLimits {
   }
 
   /**
-   * In the second half of `shutdownTimeout`, no upload may begin and no worker's request is
-   * admitted, because either may be slow.
+   * In the second half of `shutdownTimeout`, no upload may begin to stream and no request with a
+   * token is admitted, because either may be slow.
    */
   get isHalfOver(): boolean {
     return this.#leftMs < this.halfMs

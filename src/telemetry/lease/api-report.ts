@@ -143,8 +143,8 @@ function recordAcquire(
     from,
     status === 400 ? refusedName(body, scopes) : undefined,
   )
-  // Also record an invalid request. Any valid request ends the streak of refusals, so a job that
-  // seldom runs would otherwise not be listed.
+  // Also record the refusal as an invalid request. Any valid request ends the streak of refusals,
+  // so a job that seldom runs would otherwise not be listed.
   const request = { reason: REFUSED[cause], method: raw.method, sender: from.client ?? from.remote }
   recorder.recordInvalid(request, undefined)
 }

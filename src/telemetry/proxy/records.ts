@@ -57,7 +57,7 @@ export function countIfWrite(recorder: Recorder<Request>, method: string | undef
   if (method === undefined || !READS.has(method)) recorder.countRefused('writes')
 }
 
-/** Whether the request is a WebSocket or a subscription. */
+/** Whether the request may be a WebSocket or a subscription. Any read method counts. */
 function isEndless(request: Request): boolean {
   return unfencedTraffic(request) === 'read'
 }
