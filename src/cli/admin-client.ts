@@ -23,7 +23,6 @@ export class CommandError extends Error {
 /** No proxy listens on the socket. */
 export class NotRunningError extends CommandError {}
 
-/** The proxy has refused a request. */
 export class RefusedError extends CommandError {
   readonly status: number
   readonly detail: string

@@ -59,9 +59,7 @@ export class ConfigFile {
     }
   }
 
-  /**
-   * Runs the tasks one at a time, so that an older read of the file cannot override a newer one.
-   */
+  /** Runs one task at a time, so that an older read of the file cannot override a newer one. */
   #inTurn<T>(task: () => Promise<T>): Promise<T> {
     const result = this.#queue.then(task)
     this.#queue = result.catch(() => undefined)

@@ -15,8 +15,8 @@ export function serveCommand(env: Env): string[] {
 }
 
 /**
- * Includes the values of flags, because no flag takes a credential. Omits the values of environment
- * variables, which may contain one.
+ * The result may repeat the value of a flag, because no flag takes a credential. It omits the
+ * values of environment variables, which may contain one.
  */
 export function invocationOf(
   flags: Flags & { readonly config?: string | undefined },

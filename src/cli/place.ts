@@ -8,7 +8,7 @@ import { quoted } from '../base/shell.ts'
 export interface Place {
   readonly config?: string | undefined
   readonly data?: string | undefined
-  /** Whether the store is anything but `fence.db` in `data`, which `--data` would select. */
+  /** The store is not `fence.db` in `data`, which `--data` would select. */
   readonly isStoreElsewhere?: boolean
 }
 

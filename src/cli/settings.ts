@@ -88,9 +88,7 @@ function isNameAsPath({ from, allowed }: ConfigError): boolean {
   )
 }
 
-/**
- * Whether the error reports a missing upstream or missing routes. The proxy needs both to fence.
- */
+/** Whether the error is about a missing upstream or missing routes. */
 function isNeeded({ path, found }: ConfigError): boolean {
   return found === MISSING && (path === 'upstream.url' || path === 'routes')
 }

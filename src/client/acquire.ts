@@ -12,7 +12,8 @@ import { LONGEST_WAIT_MS, backoffMs, periodOf, portableDuration } from './timing
 import type { LeaseTerms } from './types.ts'
 
 /**
- * How long after the end of `wait` a request is still repeated if its response may have been lost.
+ * How long a request whose response may have been lost is still repeated, counted from the first
+ * failure after `wait` has passed.
  */
 const REPLAY_WITHIN_MS = 2_000
 

@@ -72,8 +72,8 @@ export class FencingClient {
    * the back of the queue.
    *
    * @throws LeaseHeldError if another worker still holds the scope when `wait` has passed.
-   * @throws LeaseRequestError if the service refuses the request with another 4xx status.
-   * @throws LeaseUnavailableError if the service does not respond, or responds with a 5xx status.
+   * @throws LeaseRequestError if the service refuses the request with a 4xx status other than 409.
+   * @throws LeaseUnavailableError if there is no usable response, or its status is 5xx.
    * @throws LeaseLostError if the lease was granted, but ended before it could be returned.
    * @throws the reason of `terms.signal` if that signal is aborted.
    */

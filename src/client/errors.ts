@@ -109,8 +109,8 @@ export class LeaseRequestError extends LeaseError {
 }
 
 /**
- * The service did not respond, or responded with a 5xx status. The request may have taken effect,
- * and can be retried.
+ * There was no usable response, or its status was 5xx. The request may have taken effect, and can
+ * be retried.
  */
 export class LeaseUnavailableError extends LeaseError {
   override readonly name = 'LeaseUnavailableError'

@@ -49,7 +49,7 @@ export function pause(ms: number, signal: AbortSignal | undefined): Promise<void
  */
 export async function pollSockets(): Promise<void> {
   if (!('process' in globalThis) || typeof MessageChannel !== 'function') return
-  // A complete poll of the event loop takes three messages. The first may arrive in the current
+  // Three messages span a complete poll of the event loop. The first may arrive in the current
   // poll, and the second ahead of the other events of the next poll.
   for (let messages = 0; messages < 3; messages++) await passMessage()
 }

@@ -2,15 +2,9 @@
 import type { LeaseError } from './errors.ts'
 
 export interface ClientOptions {
-  /**
-   * The path prefix of the lease service. Must match the sidecar's `leases.prefix`. Default:
-   * `/_fencing`.
-   */
+  /** The path of the service: `leases.prefix` of the sidecar. Default: `/_fencing`. */
   readonly prefix?: string | undefined
-  /**
-   * The name of the token header. Must match the sidecar's `token.header`. Default:
-   * `Fencing-Token`.
-   */
+  /** The token header: `token.header` of the sidecar. Default: `Fencing-Token`. */
   readonly tokenHeader?: string | undefined
   /**
    * The sidecar's `fence.takeoverTimeout`. A request for a lease may wait this long for older
@@ -43,8 +37,8 @@ export interface ClientOptions {
  */
 export interface LeaseTerms {
   /**
-   * The scope to hold, such as `/jobs/17`. It must match the scope that the sidecar's routes assign
-   * to the writes.
+   * The scope to hold, such as `/jobs/17`: one that the sidecar's routes derive from a write, or a
+   * name that they allow with `declare`.
    */
   readonly scope: string
   /** How long the lease lasts without a renewal. Default: the service's `defaultTtl`. */

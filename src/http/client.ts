@@ -15,7 +15,6 @@ import type { Client } from '../base/sender.ts'
 import { isTls } from './net/drop.ts'
 import { traceIdOf } from './trace.ts'
 
-/** The other end of a connection. */
 interface Peer {
   readonly address: string
   readonly identity: string | undefined

@@ -26,9 +26,7 @@ export interface EndpointReport {
   reject(problem: Problem): void
 }
 
-/**
- * The responses that have sent a 100. Node's client would send its body again after a second one.
- */
+/** Responses that have sent a 100. After a second one, Node's client would resend its body. */
 const continued = new WeakSet<ServerResponse>()
 
 /** Sends the 100 that a client waits for, once. HTTP/1.0 has none (RFC 9110, 10.1.1). */

@@ -124,9 +124,7 @@ const HOP_BY_HOP = new Set([
   'upgrade',
 ])
 
-/**
- * The names, reduced by `bareName`, of the headers that only this proxy may send to the next hop.
- */
+/** The bare names of the headers that only this proxy may send to the next hop. */
 const BARE_FRAMING_NAMES = new Set(
   [...HOP_BY_HOP, 'content-length', 'expect', 'host', 'http2-settings'].map(bareName),
 )

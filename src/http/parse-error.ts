@@ -46,8 +46,8 @@ export function explainParseError(error: ParseError, maxHeaderBytes: number): Un
 }
 
 /**
- * Guesses the method and header names of an unparsable head from the last chunk read. Use the
- * result only to help identify the sender.
+ * Guesses the method and header names of an unparsable head from the last chunk read. The result is
+ * only for diagnostics, such as finding the sender.
  */
 export function readBrokenHead({ rawPacket }: ParseError) {
   const [head = ''] = (rawPacket?.toString('latin1') ?? '').split('\r\n\r\n', 1)

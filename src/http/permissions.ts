@@ -3,10 +3,7 @@ import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import type { Clients } from './client.ts'
 
-/**
- * The credentials of a request. They contain only a digest of the key, so replicas can pass them
- * on.
- */
+/** The credentials of a request. They omit the key itself, so replicas can pass them on. */
 export interface Credentials {
   /** The SHA-256 of `Fencing-Key`, in base64url. */
   readonly keyDigest?: string | undefined

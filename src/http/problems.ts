@@ -344,8 +344,8 @@ export interface ResponseDetails {
   /** If a lease is refused: the name of the scope's current holder. */
   readonly holder?: string | undefined
   /**
-   * The request's own token. Only `legacy` reveals a newer one, because a client could then send
-   * it.
+   * The request's own token. A client that learned a newer token could send it, so only
+   * `legacy: [marks-in-errors]` reveals one.
    */
   readonly token?: Token | undefined
   /** The mark, with `legacy: [marks-in-errors]`. */

@@ -31,8 +31,8 @@ export async function startChild(
   [program = '', ...args]: readonly string[],
   { env, watchdog, descriptors, isSingleChild }: ChildOptions,
 ): Promise<Child> {
-  // Node can give a child its own process group only by starting a new session. A new session has
-  // no /dev/tty for password prompts, so a command in a terminal stays in this process's group.
+  // Node can give a child its own process group only by starting a new session, which has no
+  // /dev/tty for password prompts. So in a terminal's foreground, the command joins `run`'s group.
   const sharesTerminal = [0, 1, 2].some((fd) => isatty(fd)) && isInForeground()
   // The command of a nested run also belongs to the outer one.
   const runIds = `${env['FENCING_RUN_ID'] ?? ''} ${watchdog.runId}`.trim()

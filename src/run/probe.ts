@@ -31,9 +31,7 @@ export type ProbeResult =
    */
   | 'other'
 
-/**
- * The probe uses the host and path of `req`, so that a gateway routes both alike. Never rejects.
- */
+/** The probe has the host and path of `req`, so a gateway routes both alike. Never rejects. */
 export async function probe(
   req: http.IncomingMessage,
   settings: RunSettings,

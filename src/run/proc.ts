@@ -107,8 +107,8 @@ export function hidesDescriptors(pid: number): boolean {
 }
 
 /**
- * Returns the descriptor of this process to which `path` refers, such as 0 for /dev/stdin. The
- * caller must know that the path can be opened.
+ * Returns the descriptor of this process to which `path` refers, such as 0 for /dev/stdin. The path
+ * must be one that can be opened.
  */
 export function findDescriptor(path: string): number | undefined {
   const target = attempt(() => readlinkSync(path))
@@ -123,7 +123,7 @@ export function findDescriptor(path: string): number | undefined {
 
 /**
  * The descriptors that this process has inherited. Call it before any file or socket is opened.
- * Otherwise that descriptor is listed too, and the command would inherit whatever reuses its
+ * Otherwise the list includes that file's number, and the command would inherit whatever reuses the
  * number, such as the watchdog's pipe.
  *
  * Node marks low inherited descriptors close-on-exec, as it does its own, so only their kind tells

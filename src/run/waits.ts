@@ -27,7 +27,7 @@ export class WaitNotices {
 
   /**
    * `endsAt` is when the proxy expects the wait to end, by `performance.now()`. A notice with the
-   * same end as the last one is skipped, because only its countdown has changed.
+   * same scope and end as the last one is skipped, because it would only count down.
    */
   add(scope: string, why: string, endsAt?: number): void {
     const last = this.#last

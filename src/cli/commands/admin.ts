@@ -61,7 +61,6 @@ interface Flags extends DataDirFlags {
   readonly json?: true
 }
 
-/** One run of a command. */
 interface Run {
   readonly host: Host
   readonly proxy: AdminClient
@@ -168,7 +167,6 @@ async function run(
   }
 }
 
-/** Suggests the next command. */
 function suggest({ host, again }: Run, what: string, next: string): void {
   host.note(`${what}: ${again(next)}`)
 }
@@ -251,10 +249,7 @@ function jsonItems(items: readonly object[], listed: number): string {
   return lines.join('')
 }
 
-/**
- * Lists the scopes with waiting clients. Reads them from the overview, to avoid a scan of all
- * scopes.
- */
+/** Lists the scopes with waiting clients. Uses the overview, which needs no scan of all scopes. */
 async function listStuck(it: Run, prefix: string, { held, json }: ScopesFlags): Promise<void> {
   const { host, proxy } = it
   const overview = (await proxy.ask({ path: '/overview' })) as Overview

@@ -33,7 +33,6 @@ export interface ServeFlags extends InjectorFlags {
   readonly tlsKey: string
 }
 
-/** What a command writes, and its exit code. */
 export interface CommandResult {
   readonly code: 0 | 1 | 2
   /** For standard output, in chunks. */

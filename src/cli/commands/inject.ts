@@ -7,9 +7,7 @@ import type { RunningWebhook } from '../../kubernetes/webhook.ts'
 import type { Log } from '../../base/log.ts'
 
 export interface Host {
-  /**
-   * This program's version. It is also the tag of the injected image, unless `--image` is given.
-   */
+  /** This program's version, which is also the tag of the default sidecar image. */
   readonly version: string
   /** Lets a signal end the process. */
   exitOnSignal(): void

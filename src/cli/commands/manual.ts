@@ -27,7 +27,6 @@ function manualOf(program: Command): string {
   ].join('\n')
 }
 
-/** Returns the sections of a command and of its subcommands. */
 function sectionsOf(parent: Command, command: Command): string[] {
   const help = parent.createHelp()
   if (!help.visibleCommands(parent).includes(command)) return []

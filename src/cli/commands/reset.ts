@@ -1,4 +1,3 @@
-/** The command `reset`. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'

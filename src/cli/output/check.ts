@@ -20,7 +20,6 @@ export const yamlOf = (settings: unknown) => stringify(settings, { lineWidth: 0 
 export const routesOf = ({ routes, token }: Config) =>
   new Routes({ routes, tokenHeader: token.header.toLowerCase() })
 
-/** Returns the warnings about a valid configuration. */
 export async function checkWarnings(config: Config): Promise<string[]> {
   const routes = routesOf(config)
   return [

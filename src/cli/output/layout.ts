@@ -5,7 +5,6 @@ import wrapAnsi from 'wrap-ansi'
 import type { Column, Piece, RichText } from '../../diagnostics/words.ts'
 import { sanitize } from './sanitize.ts'
 
-/** The width and colour support of the output. */
 export interface Screen {
   /** Undefined if the output is not a terminal. Then nothing is truncated or wrapped. */
   readonly columns: number | undefined

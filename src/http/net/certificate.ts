@@ -36,7 +36,7 @@ export class CertificateError extends Error {
   override readonly name = 'CertificateError'
   /** The setting that names the file. */
   readonly setting: keyof Pem
-  /** The part of the message after the file's path. */
+  /** What is wrong with the file, worded to follow its path in a message. */
   readonly reason: string
 
   constructor(setting: keyof Pem, path: string | undefined, reason: string) {

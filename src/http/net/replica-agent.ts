@@ -2,9 +2,7 @@ import type { Agent, Dispatcher, buildConnector } from 'undici'
 import type { ServerTls } from './certificate.ts'
 import { toReplica } from './replica-tls.ts'
 
-/**
- * No replica sends a larger response, but another server may have taken over a replica's address.
- */
+/** No replica sends more, but another server may have taken over a replica's address. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 
 type Options = Omit<Dispatcher.DispatchOptions, 'origin'>

@@ -1,4 +1,3 @@
-/** Defines the subcommand `run`. */
 import type { Command } from 'commander'
 import type { Host } from '../../host.ts'
 import { listInherited } from '../../../run/proc.ts'

@@ -1,8 +1,8 @@
 /**
  * Ends the command if `run` dies. `run` writes the command's process id to the watchdog's standard
  * input, and the kernel closes that pipe when `run` ends for any reason. Usually a shell waits for
- * the pipe to close, and then starts this program with the process id as the last argument. See
- * `watchdog.ts`.
+ * the pipe to close, and then starts this program as its child, with the command's process id as
+ * the last argument. See `watchdog.ts`.
  *
  * An upgrade can replace this file while that shell waits, so the arguments must keep their
  * meaning.
