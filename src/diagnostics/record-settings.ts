@@ -12,7 +12,7 @@ import type { RouteMatch, RecordSettings } from './records/reclassify.ts'
 import { modeOfOtherRoutes } from './records/route-record.ts'
 import { NO_ROUTE, OTHER_ROUTES, type Example } from './records/types.ts'
 
-/** Matches route paths that cover every request, such as `/**` and `/{tenant}/**`. */
+/** Such as `/**` and `/{tenant}/**`. */
 const CATCH_ALL = /^(?:\/(?:\*|\{\w+\}))*\/(?:\*\*|\{\w+\*\*\})$/
 
 export function createRecordSettings(config: Config, routes: Routes): RecordSettings {

@@ -33,7 +33,6 @@ export interface ScopeRow {
   readonly inFlight: number
   readonly waiting: number
   readonly settlingUntil: string | null
-  /** Who has the lease. */
   readonly holder?: string | undefined
   readonly leasedUntil?: string | undefined
 }

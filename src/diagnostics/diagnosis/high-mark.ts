@@ -178,8 +178,8 @@ function risingTokensIn(
 }
 
 /**
- * Takes the first refusal of each token, and drops those that a lower new token follows. So the
- * tokens of the result ascend.
+ * The first refusal of each token, unless a lower token was first refused later. So the tokens of
+ * the result ascend.
  */
 function lastAscent(refusals: readonly RefusedToken[]): RefusedToken[] {
   const seen = new Set<Token>()

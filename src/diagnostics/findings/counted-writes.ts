@@ -25,9 +25,8 @@ const OWNER_WRITES_MS = 10 * 60_000
 
 /**
  * How many stale writes are tolerated after an owner's last write, because a former owner that
- * wakes up can send a burst of them. Tokens that were already refused before that write do not
- * count. The limit also applies to all scopes of a route together, from the route's last success
- * on.
+ * wakes up can send a burst of them. The limit covers only tokens that were not yet refused before
+ * that write. It also applies to all scopes of a route together, from the route's last success on.
  */
 const MAX_FIRST_RETRIES = 100
 
@@ -65,8 +64,8 @@ export function inOrder<T extends RecentWrite>(writes: readonly T[]): T[] {
 }
 
 /**
- * Counts only what certainly came after `at`: merged writes that began before `at` are reduced to
- * the last one.
+ * Reduces merged writes that began before `at` to the last one, because the others may have come
+ * before `at`.
  */
 export function laterThan<T extends RecentWrite>(writes: readonly T[], at: number): T[] {
   return writes.map((one) =>
@@ -120,8 +119,9 @@ function areTooMany(retries: readonly RecentWrite[]): boolean {
 }
 
 /**
- * Drops the writes that timed out at the barrier, because a new owner that waits has not failed. If
- * the waits since the last success have lasted longer than `longestMs`, they count as `busy`.
+ * Drops the writes that timed out at the barrier, because a new owner that waits has not failed.
+ * The waits since the last success count as `busy` if they have lasted longer than the settings
+ * allow (`longestMs`).
  */
 function withoutWaits(writes: readonly CountedWrite[], longestMs: number): CountedWrite[] {
   const lastWorked = writes.findLastIndex(({ result }) => result === WORKED)

@@ -1,4 +1,3 @@
-/** The evidence from which findings are drawn. */
 import type { Condition } from '../../base/conditions.ts'
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { groupBy, maxBy } from '../../base/lists.ts'

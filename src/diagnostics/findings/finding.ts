@@ -201,8 +201,8 @@ export interface TimeLimit extends Judged {
 }
 
 /**
- * Within 26 hours, a request was refused before it had a route. That happens to invalid HTTP, for
- * example, even in observe mode.
+ * Within 26 hours, a request was refused before it had a route. Invalid HTTP, for example, is
+ * refused in every mode.
  */
 export interface InvalidRequests extends Judged {
   readonly kind: 'invalid_requests'

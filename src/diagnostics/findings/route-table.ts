@@ -62,10 +62,7 @@ export function createRouteTable(evidence: Recorded): RouteView[] {
     }))
 }
 
-/**
- * Counts the requests refused in the last 26 hours, and lists the refused names that no route
- * allows yet.
- */
+/** A refused name is left out once a route allows it. */
 export function countRefused({ reports, routes, now }: Recorded): RefusedRequests {
   const all = reports.map(({ records }) => refusedOf(records))
   const periods = all.flatMap((one) => one.periods).filter(({ until }) => isRecent(until, now))
@@ -88,10 +85,7 @@ export function countWrites({ results }: RouteRecord): number {
   return sumBy(Object.values(results), (count) => count)
 }
 
-/**
- * Merges the records of one route. Drops details that are older than `keepMs`, because a replica of
- * 0.3.0 still sends them.
- */
+/** Drops details that are older than `keepMs`, because a replica of 0.3.0 still sends them. */
 function mergeRoute(
   records: readonly [Current, ...Current[]],
   now: number,

@@ -152,9 +152,7 @@ function offerDeclare(
   ]
 }
 
-/**
- * The steps to take before scopes are renamed. The manual lists them under "Changing scope names".
- */
+/** The precautions for renaming scopes. The manual lists them under "Changing scope names". */
 function prepareRenaming(lead: string, { leases }: Overview): Advice[] {
   const lockOut = leases
     ? 'If a new name has ever been leased, lease it once there, with fencing-proxy run.'

@@ -195,10 +195,7 @@ function describeFailure(overview: Overview): string | undefined {
   return `A write to ${nameRoute(last.route)} got a 5xx or no response ${ago(last.at, now)}${since}.`
 }
 
-/**
- * Chooses the remedy for the refusals. Prefers refusals that only a worker can cause over those
- * that any scanner can cause.
- */
+/** Prefers refusals that only a worker can cause over those that any scanner can cause. */
 function remedyRefusals(overview: Overview): readonly Advice[] {
   const { findings, refused, now } = overview
   const hasNames = refused !== undefined && refused.names.length > 0

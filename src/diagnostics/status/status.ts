@@ -107,10 +107,7 @@ export function describeAll(
   })
 }
 
-/**
- * Collects the remedies of the findings. The advice to enforce comes last, because all other steps
- * prepare for it.
- */
+/** The advice to enforce comes last, because all other steps prepare for it. */
 export function adviceOn(findings: readonly Finding[], overview: Overview): Advice[] {
   const placeOf = (finding: Finding) => Number(isAboutEnforcing(finding))
   const ordered = findings.toSorted((a, b) => placeOf(a) - placeOf(b))

@@ -85,8 +85,8 @@ export function repeatsLeases({ count }: InvalidRequests, other: Finding): boole
 }
 
 /**
- * Adds up the refused lease requests of all replicas. A valid request at any replica ends the
- * finding.
+ * Adds up the streaks of refused lease requests at all replicas. A valid request at any replica
+ * ends the finding.
  */
 export function* judgeLeaseRefusals({ reports, now }: Recorded): Iterable<Finding> {
   const lastValidAt = latest(reports.map(({ records }) => records.leases.lastValidAt))

@@ -157,7 +157,7 @@ export function describeNotEnforcing(
   }
 }
 
-/** The steps to advise instead of enforcing. Undefined if nothing speaks against enforcing. */
+/** The steps that must be done first. If there are any, they replace the advice to enforce. */
 function findObstacle(
   finding: NotEnforcing,
   overview: Overview,

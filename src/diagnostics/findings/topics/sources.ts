@@ -96,10 +96,7 @@ function toleratedMsOf(facts: FailingSource, evidence: Evidence): number {
   return ageMs >= startMs ? 0 : startMs
 }
 
-/**
- * The code of a failure. Releases up to 0.4.0 send only a sentence, from which this derives the
- * code.
- */
+/** Releases up to 0.4.0 send only a sentence, from which this derives the code. */
 export function codeOf({ code, trouble }: Pick<FailingSource, 'code' | 'trouble'>): TroubleCode {
   if (code !== undefined) return code
   if (trouble.startsWith('the proxy is stopping')) return 'stop'

@@ -182,8 +182,8 @@ function isHandful(
 }
 
 /**
- * Drops the failures of an outage that was over 26 hours ago, if the API has responded since on any
- * route.
+ * Drops the failures of an outage that are more than 26 hours old, if the API has responded since,
+ * on any route.
  */
 function withoutEndedOutages(failed: Writes, evidence: Recorded): Writes {
   const isOldOutage = ({ result, until }: CountedWrite) =>
