@@ -15,7 +15,6 @@ import type { Marks } from './queries/marks.ts'
 import type { Reloaded } from '../diagnostics/views.ts'
 
 export interface AdminDependencies extends Replicas {
-  /** The current configuration. */
   readonly config: () => Config
   readonly routes: () => Routes
   readonly invocation: Invocation | undefined

@@ -90,7 +90,6 @@ function codeOf(error: Error, hasBegun: boolean): TroubleCode {
   return error instanceof LockedError ? 'handover' : 'error'
 }
 
-/** Converts the store's trouble to the fields of a replica's report. */
 export function reportStore(trouble: Trouble | undefined) {
   return { storeTrouble: trouble?.text, storeCode: trouble?.code }
 }

@@ -108,9 +108,9 @@ export function timeOf(key: string, value: string): number {
 }
 
 /**
- * Returns an error if the body contains a number that is not a safe integer. The validator converts
- * numbers to strings, but JSON parsing has already turned the token 1.10 into 1.1, and rounded a
- * large token.
+ * Returns an error if a field of the body is a number, but not a safe integer. The validator
+ * converts numbers to strings, but JSON parsing has already turned the token 1.10 into 1.1, and
+ * rounded a large token.
  */
 export function inexactNumberIn(body: unknown): Error | undefined {
   const isInexact = (value: unknown) => typeof value === 'number' && !Number.isSafeInteger(value)

@@ -174,8 +174,9 @@ function timeOf(clock: Clock, at: number): string {
 }
 
 /**
- * True if the upstream is silent, or a newer owner has overtaken the write. The owner's WebSockets,
- * uploads and streams are normal, and thousands of them must not displace the scopes with waits.
+ * True if the write waits for the upstream's response, or a newer owner has overtaken it. The
+ * owner's WebSockets, uploads and streams are normal, and thousands of them must not displace the
+ * scopes with waits.
  */
 function mayNeedAttention({ exchange, overtakenBy }: Write): boolean {
   return exchange?.silentSince !== undefined || overtakenBy !== undefined

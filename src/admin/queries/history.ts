@@ -17,7 +17,7 @@ interface Found {
   readonly troubles: readonly string[]
 }
 
-/** How many grants one query returns, and the time limit for further queries. */
+/** The most grants that one query returns, and the time limit for further queries. */
 const MAX_GRANTS = 1_000
 const GRANTS_WITHIN_MS = 500
 

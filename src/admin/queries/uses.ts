@@ -111,7 +111,8 @@ async function* entriesSince(
       const query = { events: [event], since, ...(before < Infinity && { before }), limit: PAGE }
       const replies = await ask(query)
       yield replies
-      // A full page may end in the middle of a millisecond, so the next page repeats that one.
+      // A full page may end in the middle of a millisecond, so the next page repeats that
+      // millisecond.
       const ends = replies.flatMap(({ response }) => response[PAGE - 1] ?? [])
       before = Math.min(before - 1, Math.max(...ends.map(({ at }) => Date.parse(at) + 1)))
     }

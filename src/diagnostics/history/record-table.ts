@@ -9,8 +9,8 @@ const NEW_TABLE = `
   ) STRICT`
 
 /**
- * How often an unchanged row is saved again, at most. That keeps it from expiring, because
- * `history.keep` is at least a day.
+ * An unchanged row is written again at most this often. That is enough to keep it from expiring,
+ * because `history.keep` is at least a day.
  */
 const RENEW_AFTER_MS = 3_600_000
 

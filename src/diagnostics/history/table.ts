@@ -148,7 +148,7 @@ export class Table {
         'id >= $start AND id < $end',
         since !== undefined && 'until >= $since',
         scope !== undefined && 'scope = $scope',
-        // The `+` makes SQLite use the scope index, which yields fewer rows than the event index.
+        // The `+` keeps SQLite from using the index of events: one scope has fewer entries.
         event !== undefined && `${scope === undefined ? '' : '+'}event = $event`,
         text !== undefined && `(${SEARCHED.map(containsText).join(' OR ')})`,
       ].filter((condition) => condition !== false)
@@ -185,7 +185,8 @@ export class Table {
     const [most] = [...this.#counts].sort(([, a], [, b]) => b - a)
     if (most === undefined) return 0
     const [event, count] = most
-    // Deletes about a quarter at most, because a full history may consist of a few long entries.
+    // Deletes at most about a quarter of these entries, because a full history may consist of a few
+    // long ones.
     const piece = Math.min(DELETE_BATCH, Math.ceil(count / 4))
     const { changes } = this.#sql.deleteOldest.run(event, piece)
     // Another process may have written or deleted some, too.

@@ -15,7 +15,7 @@ export interface Requests {
   readonly write: { readonly fresh: readonly NewRow[]; readonly changed: readonly RowUpdate[] }
   /** `unwritten` are new entries that could not be written. */
   readonly find: { readonly query: HistoryQuery; readonly unwritten: readonly NewRow[] }
-  /** The name to load. For `load` and `save`, see `RecordFile`. */
+  /** See `RecordFile`. */
   readonly load: string
   readonly save: { readonly name: string; readonly text: string }
 }

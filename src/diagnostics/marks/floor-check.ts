@@ -9,10 +9,10 @@ interface Dependencies {
 }
 
 /**
- * Returns a function that forgets the issue floor's refusals in scopes that have since got a mark.
- * It asks the store, because any replica may have created the mark. It reads one scope at a time,
- * in case the store is slow. After `withinMs` it resolves, and the check continues in the
- * background.
+ * Returns a function that forgets the issue floor's refusals in scopes that now have a mark. It
+ * asks the store, because any replica may have created the mark. Overlapping calls share one check,
+ * so a slow store gets one read at a time. A call resolves after `withinMs` at the latest, and the
+ * check continues in the background.
  */
 export function createFloorCheck({ recorder, store, clock }: Dependencies) {
   let checking: Promise<void> | undefined

@@ -101,8 +101,8 @@ export class LostMarksCheck {
   }
 
   /**
-   * Compares the most recently changed marks with the history. Other programs can change a shared
-   * store while the proxy runs.
+   * Compares the last changes of marks in this replica's history with the store. Other programs can
+   * change a shared store while the proxy runs.
    */
   async compareSample(): Promise<void> {
     if (!this.#isCompared) return

@@ -85,7 +85,8 @@ export class PossibleResets {
   }
 
   /**
-   * Forgets the unexplained marks that are high enough again, and all that are older than `keepMs`.
+   * Forgets the scopes that are protected again, and those whose entries the history no longer
+   * keeps.
    */
   async recheck(store: Store, keepMs: number): Promise<void> {
     const expected = this.unexplained.flatMap((loss) => {

@@ -218,7 +218,7 @@ function findRenamed(
     const { route = '', scope: from, method, path } = entry
     const [token, until] = [parseToken(entry.token ?? ''), Date.parse(entry.until)]
     if (from === undefined || method === undefined || path === undefined) continue
-    // Skips paths that the history has truncated, or in which it has masked a lease id.
+    // Skips a path that was truncated, or in which `readablePath` has masked a lease id.
     if (path.length >= MAX_SENDER || path.includes('…')) continue
     if (token === undefined || until <= (observedUntil[route] ?? 0)) continue
     const rename = findRename(routes, scopes, { method, path, scope: from })

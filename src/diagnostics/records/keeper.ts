@@ -16,7 +16,7 @@ const DAMAGED =
 
 type Kept = Pick<Recorder, 'hasChanged' | 'read' | 'restore'>
 
-/** Saves and restores the records in the background. If the disk fails, they stay in memory. */
+/** Keeps the records across restarts, in the background. If the disk fails, they stay in memory. */
 export class RecordKeeper {
   readonly #recorder: Kept
   readonly #file: RecordFile

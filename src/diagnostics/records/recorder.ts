@@ -61,7 +61,7 @@ const MAX_LEASE_SENDERS = 5
 export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   /** Whether there is something new to store. */
   hasChanged = false
-  /** Callers update this only together with a call of `record`, which sets `hasChanged`. */
+  /** Updated only together with `record`, which sets `hasChanged`. */
   readonly names = new DeclaredNames()
   readonly belowFloor = new FloorRefusals()
   readonly #settings: () => RecordSettings

@@ -88,7 +88,7 @@ export class RefusalTable {
     ])
   }
 
-  /** Whether the reason of `group` has reached `MAX_SENDERS`. */
+  /** Whether a new sender with the reason of `group` would find no room. */
   isFull(group: RefusalGroup): boolean {
     return this.#reasonOf(group).senders.size >= MAX_SENDERS
   }

@@ -228,6 +228,7 @@ export function createSchema() {
   const invalidGroup = z.object({
     /** The reason for the refusal, as in the log. */
     reason: text,
+    /** Undefined if it is not known. */
     method: text.optional(),
     sender: text,
     hasToken: flag,
@@ -292,8 +293,8 @@ export function createSchema() {
     /** The times of the last `RECENT_WRITES` successful writes. */
     workedAt: z.array(time),
     /**
-     * The last `RECENT_WRITES` failed writes, after earlier ones that may be merged. Stale writes
-     * are not included.
+     * The failed writes. Those before the last `RECENT_WRITES` may be merged. Stale writes are not
+     * included.
      */
     failed: z.array(recentWrite),
   })

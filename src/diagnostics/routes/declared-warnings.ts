@@ -29,8 +29,9 @@ function fallingThrough(all: readonly CompiledRoute[]): string[] {
 }
 
 /**
- * Warns of routes on which a client with limited scopes can write any path. Skips a route for one
- * fixed path, such as `/graphql`, because it gives access to no other path.
+ * Warns of routes that let a client write to any of their paths, although `clients` limits its
+ * scopes. Skips a route for one fixed path, such as `/graphql`, because it gives access to no other
+ * path.
  */
 function unlimitedPaths(clients: Clients, all: readonly CompiledRoute[]): string[] {
   const limited = clients.filter(({ scopes }) => !scopes.includes('/'))

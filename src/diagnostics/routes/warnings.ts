@@ -87,7 +87,6 @@ export function nestedScopes({ all }: Routes): string[] {
   )
 }
 
-/** `text` defaults to the route's scope, or to its path if it has no scope of its own. */
 function templateOf(
   route: CompiledRoute,
   position: number,

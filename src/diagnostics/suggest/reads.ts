@@ -21,8 +21,8 @@ import { isPlain, splitPath, splitPattern, type UnroutedWrite } from './writes.t
 
 /**
  * Suggests a route for the start of `routes`, or undefined if there is no suitable one. A request
- * that was also seen with a token may write, as `POST /query` does with `DROP`. So the suggested
- * route still fences that request whenever it carries a token.
+ * that was also seen with a token may write, as `POST /query` does with `DROP`. So if it is fenced
+ * now, it stays fenced whenever it carries a token.
  */
 export function suggestPassing(
   read: UnroutedWrite,
@@ -89,7 +89,7 @@ function rulesOf(route: Route, { observe }: Config): object {
   const rules = Object.entries(settingsOf(route)).filter(
     ([key]) => key !== 'path' && key !== 'methods',
   )
-  // With `--observe`, the mode comes from the flag, and must not outlast it in the file.
+  // With `--observe`, the mode comes from the flag. In the file, it would outlast the flag.
   return { ...Object.fromEntries(rules), missingToken: 'pass', ...(observe && { mode: undefined }) }
 }
 
