@@ -70,8 +70,8 @@ export async function startWebhook(settings: WebhookSettings, log: Log): Promise
     logger: false,
     bodyLimit: BODY_LIMIT,
     requestTimeout: requestTimeoutMs,
-    // Longer than the API server keeps idle connections, so that we do not close a connection while
-    // it sends a request.
+    // Longer than the API server keeps idle connections, so that we do not close one just as the
+    // API server sends a request on it.
     keepAliveTimeout: 120_000,
     forceCloseConnections: 'idle',
   })

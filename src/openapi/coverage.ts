@@ -37,7 +37,7 @@ const UNMATCHED: Readonly<Record<Config['unmatchedWrites'], WriteCoverage>> = {
   },
 }
 
-/** Returns the coverage of each write, and of each read that has a route. */
+/** Reads are included if they have a route, except OPTIONS and TRACE. */
 export function coverageOf(
   operations: readonly Operation[],
   routes: Routes,

@@ -35,7 +35,6 @@ const OTHER_KEYS = ['$ref', 'summary', 'description', 'servers', 'parameters']
 const LOCATIONS = ['path', 'query', 'querystring', 'header', 'cookie', 'body', 'formData']
 const MISPLACED_KEYS = ['responses', 'requestBody', 'externalDocs', 'components', 'security']
 
-/** The state of reading one description. */
 interface Reading {
   readonly references: References
   /** Mistakes that do not affect routes. */
@@ -45,8 +44,7 @@ interface Reading {
 }
 
 /**
- * Reads the description in `file`. If `basePath` is given, it replaces the description's base
- * paths.
+ * `basePath` replaces the base paths of the description.
  * @throws DescriptionError
  */
 export async function readDescription(file: string, basePath?: string): Promise<Description> {

@@ -109,7 +109,7 @@ const NAMESPACE = /^(?:|admin|internal|public|private)$/
 
 /**
  * Groups resources by parent if the segment before the id may be a verb or a lookup, as in
- * /jobs/requeue/{id} and /jobs/by-tag/{tag}. Any other plural counts as a collection.
+ * /jobs/requeue/{id} and /jobs/by-tag/{tag}. A plural is a collection, unless it is a lookup.
  */
 function siblings(
   resources: readonly Resource[],
@@ -181,7 +181,7 @@ function nestedAccesses(resources: readonly Resource[]): Access[][] {
         if (!isLiteral(previous) && index === prefixOf(operation).length + id.length) return []
         const collection = isLiteral(previous) ? previous : ''
         const names = [subjectOf(collection), subjectOf(segment.name)]
-        // The resource may be the name's first noun: /products/{id}/merge/{productIdToRemove}.
+        // The parameter's first noun may be the resource: /products/{id}/merge/{productIdToRemove}.
         if (!isPlural(collection)) names.push(nounsOf(segment.name)[0] ?? '')
         const resource = names.map((name) => byNoun.get(name)).find((one) => one !== undefined)
         return resource === undefined ? [] : { resource, operation, index }

@@ -10,8 +10,8 @@ import { countTokens, MAX_BYTES, MAX_TOKENS } from './limits.ts'
 import { YAML, loadYaml } from './yaml.ts'
 
 /**
- * An error in a description. The message gives its location. It may quote the description, so
- * sanitize it for a terminal.
+ * The message gives the error's location. It may quote the description, so sanitize it for a
+ * terminal.
  */
 export class DescriptionError extends Error {}
 

@@ -88,7 +88,7 @@ function examplesOf(node: Node): unknown[] {
   ]
 }
 
-/** How many schemas are visited for one parameter. Schemas can refer to each other in a cycle. */
+/** The most schemas that one search visits. Schemas can refer to each other in a cycle. */
 const MAX_SCHEMAS = 50
 
 async function ruleOf(

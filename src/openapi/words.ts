@@ -121,8 +121,8 @@ const READING =
   /^(?:m?search|query|find|lookup|m?get|list|retrieve|describe|count|validate|preview|render|explain)(?:e?s)?$/
 
 /**
- * Whether the operation may be a read, despite its method. Only a leading verb such as `list`
- * suggests that: `reset_time_estimate`, `shopping_list` and `reset/count` are writes.
+ * Whether the operation may only read. For a POST, that takes a leading verb such as `list`:
+ * `reset_time_estimate`, `shopping_list` and `reset/count` are writes.
  */
 export function mayOnlyRead({ method, path, summary, changes }: Operation): boolean {
   if (method !== 'POST') return ['QUERY', 'SEARCH', 'PROPFIND', 'REPORT'].includes(method)

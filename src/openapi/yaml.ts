@@ -22,8 +22,8 @@ import { isMapping } from '../config/shape.ts'
 import { MAX_DEPTH } from './limits.ts'
 
 /**
- * Adds a pair to a mapping. A repeated key replaces the earlier one. A repeated path or `paths` key
- * is merged instead, so that its operations are not lost.
+ * A repeated key replaces the earlier one. A repeated path or `paths` key is merged instead, so
+ * that its operations are not lost.
  */
 const addPair: typeof mapTag.addPair = (mapping, key, value) => {
   const name = typeof key === 'string' ? key : ''

@@ -1,6 +1,6 @@
 /**
- * Finds the neighbours in a fenced Pod: the containers beside the app and the sidecars, such as an
- * authentication proxy. They reach the app over loopback, where no NetworkPolicy applies. Pure.
+ * Finds the neighbours in a fenced Pod: the containers other than the app and the sidecars, such as
+ * an authentication proxy. They reach the app over loopback, where no NetworkPolicy applies. Pure.
  *
  * The audit does not parse any program's configuration. It searches a container's command line,
  * variables and ConfigMaps for local addresses and port numbers.

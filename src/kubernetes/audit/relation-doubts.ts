@@ -110,8 +110,8 @@ function foreignPolicyDoubts(policy: Read, fenced: readonly Fenced[]): Doubt[] {
 const CUT_OFF = "; until then, its clients are cut off if a NetworkPolicy closes the app's port"
 
 /**
- * Reports the findings that would arise if the objects without a namespace were applied to one of
- * the input's other namespaces.
+ * An object without a namespace gets one when it is applied. Reports the further findings that
+ * would then arise in the namespaces that the input names.
  */
 function namespaceDoubts(cluster: Objects, fenced: readonly Fenced[]): Doubt[] {
   const { subjects, services, policies, scalers } = cluster

@@ -24,8 +24,8 @@ const listOf = (split: (text: string) => string[]) =>
 const list = listOf(splitList)
 
 /**
- * Rewrites `1m30s` as `90s`, because a Pod may pin the image of a release that accepts only one
- * unit.
+ * Rewrites `1m30s` as `90s`, because a Pod may pin the image of a release that cannot parse
+ * combined units.
  */
 export const duration = z.string().transform((text, context) => {
   const ms = parseDuration(text)

@@ -130,8 +130,8 @@ function choosePortName({ steering }: PodSettings, { originalName }: AppPort): s
 }
 
 /**
- * Refuses a StatefulSet's Pod with a SQLite store, unless its ordinal is 0. A StatefulSet may be
- * scaled up at any time, manually or by an autoscaler.
+ * Reports a risk if a StatefulSet's Pod has a SQLite store and an ordinal above 0. A StatefulSet
+ * may be scaled up at any time, manually or by an autoscaler.
  */
 function findSecondReplica({ metadata }: Pod, { store }: PodSettings): Denied | undefined {
   const set = metadata?.ownerReferences?.find(({ kind }) => kind === 'StatefulSet')

@@ -24,8 +24,8 @@ export interface PodFence {
    */
   readonly entryPort: number
   /**
-   * The app's port. Undefined if the app listens on a Unix socket or outside the Pod, or if its
-   * address is unknown.
+   * The app's port. Undefined if the app listens on a Unix socket or outside the Pod, or if
+   * `appPortOf` can neither read nor guess the port.
    */
   readonly appPort: number | undefined
   /**
@@ -49,8 +49,8 @@ export interface PodFence {
   /** Whether a volume is mounted where SQLite would keep the marks. */
   readonly mountsStore: boolean
   /**
-   * The volume with the marks. Undefined if none is mounted, if a StatefulSet is going to add it,
-   * or unless `hasOwnStore`.
+   * The volume with the marks. Undefined if `hasOwnStore` is false, if no volume is mounted, or if
+   * a StatefulSet is going to add it.
    */
   readonly storeVolume: Volume | undefined
   /**
@@ -61,8 +61,8 @@ export interface PodFence {
 }
 
 /**
- * Returns undefined if the Pod has no sidecar that runs the proxy with an upstream. Ports that the
- * settings do not reveal are guessed.
+ * Undefined unless a container has our sidecar's name, and runs the proxy with an upstream. Ports
+ * that the settings do not reveal are guessed.
  */
 export function readFence(
   pod: Pod,
@@ -174,8 +174,8 @@ export function isValidUpstream(text: string): boolean {
 const LOCAL_URL = /^http(s?):\/\/(\[?127\.[\d.]+\]?|localhost|\[::1\]|0\.0\.0\.0)(?=[:/]|$)/i
 
 /**
- * The port on which the app listens in this Pod. If the upstream can only be in a file that cannot
- * be read, assumes the first TCP port of the other containers.
+ * The port on which the app listens in this Pod. If no upstream is found but the sidecar has a
+ * configuration file, assumes the first TCP port of the other containers.
  */
 function appPortOf(pod: Pod, settings: SidecarSettings): number | undefined {
   const upstream = settings.text('upstream.url')?.trim() ?? ''

@@ -249,7 +249,6 @@ export function readAnnotations(
   return { kind: 'invalid', errors }
 }
 
-/** Validates the injector's default annotations. */
 export function errorsInDefaults(defaults: Readonly<Record<string, string>>): string[] {
   const parsed = Completed.safeParse({ inject: 'true', scope: '/{all}', ...defaults })
   return parsed.error?.issues.map((issue) => describe(issue, defaults)) ?? []

@@ -61,7 +61,7 @@ export function readSidecarSettings(
     path === undefined
       ? undefined
       : filesOf(pod, placed.container, configMaps).findLast((one) => one.path === path)
-  // `merge` always gets the file's text, so that it does not open a local file.
+  // Pass a text, even an empty one, so that `merge` does not open a local file.
   const mergeWith = (text: string) =>
     merge({ file: name, text, env, flags }, Settings, VARIABLES).given
   const withFile = file && mergeWith(file.text)

@@ -130,8 +130,8 @@ export function sidecar(plan: SidecarPlan): Container {
 }
 
 /**
- * The flags for the routes. Each is passed only if the Pod asks for it, because an image that does
- * not know a flag refuses to start.
+ * Passes a flag only if the Pod asks for it, because an image that does not know the flag refuses
+ * to start.
  */
 function routeFlags({ scope = [], declare = [], config, observe }: PodSettings): string[] {
   return [
@@ -182,8 +182,8 @@ function escapeArgument(argument: string): string {
 }
 
 /**
- * Builds an HTTP probe. It also sets the fields that have defaults, so that the API server returns
- * the probe unchanged.
+ * Also sets the fields that have defaults, so that the API server returns the probe as it was
+ * written.
  */
 function probe(path: string, port: number, periodSeconds: number, failureThreshold: number) {
   return {

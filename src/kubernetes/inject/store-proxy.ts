@@ -37,7 +37,7 @@ function servesStore(container: Container, store: string): boolean {
 
 /**
  * Skips the consecutive native sidecars from `start` on that serve the store, and returns the next
- * index. Our sidecar goes behind no other init container, because one that starts before it is not
+ * index. It skips no other init container, because one that starts before our sidecar is not
  * fenced.
  */
 export function skipStoreProxies({ spec }: Pod, start: number, store: string): number {

@@ -44,7 +44,7 @@ export interface Storage {
   readonly mounts: readonly Mount[]
   /** Set if another container can read the store. */
   readonly risk?: Denied | undefined
-  /** The volumes to add. Each replaces an existing volume of the same name. */
+  /** The volumes to add. Each replaces any existing volume of the same name. */
   readonly added: readonly Volume[]
   /** A warning for the Pod's owner, or ''. */
   readonly warning: string
@@ -95,7 +95,7 @@ function seesMarks({ subPath, subPathExpr }: Mount): boolean {
 }
 
 /**
- * The volumes for a shared store. The marks are in that store, so the data directory holds only the
+ * The volumes for a shared store. The marks are in that store. The data directory holds the
  * history, buffers and the admin socket.
  */
 function chooseShared(pod: Pod, wanted: PodSettings): Storage | Denied {

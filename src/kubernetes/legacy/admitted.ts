@@ -1,6 +1,6 @@
 /**
- * Recognises the Pods that the first build of 0.1.0 admitted. For these, an injector that is not
- * strict warns of a risk instead of refusing the Pod. Pure.
+ * Recognises the Pods that the first build of 0.1.0 admitted. Only for these does an injector that
+ * is not strict warn of a risk instead of refusing the Pod. Pure.
  */
 import { isTcp, type Pod } from '../model/pod.ts'
 import { WRITTEN, type PodSettings } from '../inject/settings.ts'

@@ -31,7 +31,7 @@ export interface Syntax {
   readonly root: ParsedNode | null
 }
 
-/** Limits how many characters are parsed again, in total, after `indentContinuation` repairs. */
+/** How many characters may be parsed again, in all, to indent continuation lines. */
 const REPAIR_BUDGET = 500_000
 
 export function parseYaml(typed: string, maxTokens = MAX_TOKENS): Syntax {
@@ -54,9 +54,7 @@ export function parseYaml(typed: string, maxTokens = MAX_TOKENS): Syntax {
   throw new UnreadableError(`not valid YAML: ${reason}`, typed, first?.pos[0])
 }
 
-/**
- * Names a leftover in `text` from copying a web page. The parser's messages do not identify these.
- */
+/** Finds what a copy from a web page has left in `text`. The parser's messages do not name it. */
 function pastingError(text: string): string | undefined {
   if (text.startsWith('```')) return 'a Markdown code fence'
   return text.includes('\u00a0') ? 'a no-break space (U+00A0)' : undefined
