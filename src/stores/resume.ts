@@ -32,9 +32,9 @@ const POLL_MS = 250
 const COMMAND_TTL_MS = 5_000
 
 /**
- * Halts the store, waits until the last writes have settled, and resumes the store at `generation`.
- * The halt comes first, so that an interrupted resume leaves the store halted. Rejects with a
- * `StoreError`, for example if a replica is still committing.
+ * Refuses while a replica commits. Otherwise halts the store, waits until the last writes have
+ * settled, and resumes the store at `generation`. If this is interrupted during the wait, the store
+ * stays halted. Rejects with a `StoreError`.
  *
  * @param report receives progress messages
  */

@@ -15,9 +15,9 @@ const PROGRESS_MS = 2_000
 const SILENCE_MS = 5_000
 
 /**
- * gRPC metadata that makes a member end the watch, and refuse new ones, after three election
- * timeouts without a leader. A member that is cut off from its peers sees no changes, but still
- * answers progress requests.
+ * A member that is cut off from its peers sees no changes, but still answers progress requests.
+ * With this gRPC metadata, a member without a leader refuses new watches, and ends open ones after
+ * three election timeouts.
  */
 const NEEDS_LEADER = { hasleader: 'true' }
 

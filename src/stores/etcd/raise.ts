@@ -55,7 +55,6 @@ export interface RaiseResponse extends Omit<Raised, 'older'> {
   readonly notified: readonly string[]
 }
 
-/** The results of the raises in one transaction. */
 export interface RaisesOutcome {
   readonly raised: ReadonlyMap<Raise, Raised>
   readonly blockers: ReadonlyMap<string, readonly string[]>
@@ -151,7 +150,6 @@ export function refuseIssue(step: RaiseStep, context: RaiseContext): RaiseOp {
   }
 }
 
-/** Reads the mark without raising it. */
 function buildMarkRead(step: RaiseStep, token: Token, context: RaiseContext): RaiseOp {
   return {
     op: txn([], [get(context.keys.marks + step.scope), ...deletePresenceIfAsked(step, context)]),

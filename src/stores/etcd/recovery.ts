@@ -67,7 +67,7 @@ export class EtcdRecovery {
     throw new StoreError(BUSY)
   }
 
-  /** Leaves the presences of the evicted sessions. The next session that opens sweeps them. */
+  /** The presences of the evicted sessions remain until the next session opens and sweeps them. */
   async resume(generation: bigint, silent: readonly StoredSession[]): Promise<boolean> {
     const keys = this.#keys
     const key = randomBytes(KEY_BYTES)

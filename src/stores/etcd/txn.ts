@@ -38,7 +38,6 @@ export function removeAll(folder: string): Op {
   return { request: { case: 'requestDeleteRange', value } }
 }
 
-/** Reads a key, optionally at an earlier revision. */
 export function get(key: Text, revision?: bigint): Op {
   return range(bytes(key), bytes(''), revision === undefined ? {} : { revision })
 }

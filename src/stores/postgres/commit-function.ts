@@ -235,8 +235,9 @@ END IF;`
 }
 
 /**
- * Notifies the shared channel, for proxies that do not listen on their session's channel. The
- * server serializes all transactions that notify, so uncontested commits must not notify.
+ * Notifies the shared channel, for proxies that do not listen on their session's channel. Across
+ * the whole server, transactions that notify commit one at a time, so uncontested commits must not
+ * notify.
  */
 function notifySharedChannel(schema: string): string {
   return `IF must_notify THEN PERFORM pg_notify(${pg.escapeLiteral(schema)}, me); END IF;`

@@ -22,6 +22,7 @@ export const KEYS = {
 } as const
 
 /**
- * The values of the key `does`, which gives the kind of each item in the argument's list `steps`.
+ * The argument has one list, `steps`, for all changes to scopes. The key `does` of each item has
+ * one of these values.
  */
 export const DOES = { presenceDelete: 'leave', return: 'return', raise: 'raise' } as const

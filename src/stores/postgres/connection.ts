@@ -135,7 +135,7 @@ export class Connection {
   }
 
   async #connect(): Promise<Link> {
-    // Abort the newest attempt, because a server that is merely slow completes the oldest first.
+    // Keep the oldest attempts, because a server that is merely slow completes those first.
     if (this.#attempts.size >= MAX_ATTEMPTS) [...this.#attempts].at(-1)?.abort()
     const abort = new AbortController()
     let timer: NodeJS.Timeout | undefined

@@ -29,8 +29,8 @@ export class PostgresMaintenance implements Maintenance {
   }
 
   /**
-   * First installs missing parts of the schema, and rejects if an administrator has to do that.
-   * Commands call this method before the others.
+   * First installs missing parts of the schema, and rejects if an administrator has to do that. So
+   * commands such as `prune` and `reset`, which begin with this call, report an outdated schema.
    */
   async status(): Promise<StoreStatus> {
     const s = this.#schema

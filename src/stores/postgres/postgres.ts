@@ -67,14 +67,16 @@ class PostgresStore implements SharedStore {
   readonly #listeners: ((notice?: Notice) => void)[] = []
   readonly #warned = new Set<string>()
   #heartbeat: NodeJS.Timeout | undefined
-  /** The payload of the test notification. */
   readonly #probePayload = `test ${randomUUID()}`
   /** The last subscription that the reader's connection has confirmed. */
   #subscribed: string | undefined
   #tries = 0
   #receivesNotifications = false
   #hasLoggedIn = false
-  /** The commit connection failed or logged in again, so its server may not be the reader's. */
+  /**
+   * The commit connection failed to open or logged in again, so it may use another server than the
+   * reader.
+   */
   #mayHaveMoved = false
 
   constructor(settings: PostgresSettings, events: StoreEvents) {

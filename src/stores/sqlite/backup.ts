@@ -26,7 +26,7 @@ export async function backUp(db: Database, path: string, spareBytes = 0): Promis
     checkSpace(db, path, spareBytes)
     db.exec(SET_COMPLETE)
     await copyTo(db, draft)
-    // The store was closed meanwhile, so the caller has been told that the backup failed. The file
+    // If the store was closed meanwhile, the caller has been told that the backup failed. The file
     // must not appear after that.
     if (!db.open) throw new StoreError('the store is closed')
     if (!nameDraft(draft, path)) throw new StoreError(alreadyExists(path))

@@ -123,7 +123,10 @@ export function openErrorOf(error: unknown, path: string): StoreError {
 /** The disk is full, fails, or has become read-only. */
 const DISK_ERRORS = /^(SQLITE_(FULL|IOERR)|ENOSPC|EDQUOT|EIO|EROFS)/
 
-/** With `throwIfNoEntry`, Node 24 would also hide that one of the path's folders is a file. */
+/**
+ * Throws ENOTDIR if a folder of the path is a file. With `throwIfNoEntry: false`, Node 24 would
+ * hide that error too.
+ */
 function statUnlessMissing(path: string): Stats | undefined {
   try {
     return statSync(path)
@@ -309,7 +312,7 @@ function mismatched(path: string): StoreFileError {
 
 /**
  * Throws if the format version is that of a pruned store, but the issue floor is missing. That is
- * damage, because one transaction sets both.
+ * damage, because the first prune or resume sets both in one transaction.
  */
 function checkIssueFloor(db: Database.Database, path: string): void {
   const isPruned = db.pragma('user_version', { simple: true }) === PRUNED_VERSION
@@ -453,10 +456,7 @@ function asUser(word = 'by'): string {
   return uid === undefined ? '' : ` ${word} user ${uid}`
 }
 
-/**
- * Returns the id of the process that has locked the file, as text for a message. Works only on
- * Linux (proc(5), /proc/locks).
- */
+/** Names the process that has locked a file. Works only on Linux (proc(5), /proc/locks). */
 function holderOf(path: string): string {
   try {
     const { ino } = statSync(path)

@@ -30,8 +30,8 @@ export function closeStore(db: Database): void {
 }
 
 /**
- * Whether the error means that marks are lost, so that the file may be replaced. A file of another
- * program or version may be intact, and must not be replaced.
+ * Whether the error means that marks may be lost, so that the file may be replaced. A file of
+ * another program or version may be intact, and must not be replaced.
  */
 export function isLoss(error: unknown): error is StoreFileError {
   return (

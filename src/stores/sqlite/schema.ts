@@ -1,4 +1,3 @@
-/** The tables of the SQLite store. */
 import type { Database } from 'better-sqlite3'
 import { MIGRATIONS } from '../legacy/sqlite/migrations.ts'
 
@@ -6,8 +5,9 @@ import { MIGRATIONS } from '../legacy/sqlite/migrations.ts'
 export const APPLICATION_ID = 0x66656e63
 const SCHEMA_VERSION = 6
 /**
- * The version of a store that has an issue floor. The tables are the same. Builds without `prune`
- * refuse this version, so it is set only together with the floor.
+ * The version of a store that has an issue floor. The tables are the same. A prune or a resume sets
+ * it with the floor, so that builds without `prune`, which would ignore the floor, refuse the
+ * store.
  */
 export const PRUNED_VERSION = 7
 
@@ -92,7 +92,6 @@ const ADDITIONS = `
   ) STRICT, WITHOUT ROWID;
 `
 
-/** Whether this program can open a store of this version. */
 export function isKnownVersion(version: number): boolean {
   return version >= 1 && version <= PRUNED_VERSION
 }

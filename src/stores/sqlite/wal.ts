@@ -108,11 +108,11 @@ function hasOnlyZeros(fd: number): boolean {
  *
  * The frames of a failed commit show neither: they continue no later commit, and leave no gap.
  *
- * A repeated page is evidence of a second transaction, but not proof. A transaction that outgrows
- * SQLite's page cache spills pages to the `-wal` early. If it changes such a page again, SQLite
- * overwrites that frame in place, but always appends the commit frame (`walFrames` in wal.c). So
- * the page of the commit frame can occur twice, and a tear between the two frames can then be
- * mistaken for damage.
+ * A transaction normally writes each page once, so a repeated page indicates a second transaction.
+ * The exception is a transaction that outgrows SQLite's page cache, and spills pages to the `-wal`
+ * early. If it changes such a page again, SQLite overwrites that frame in place, but always appends
+ * the commit frame (`walFrames` in wal.c). So the page of the commit frame can occur twice, and a
+ * tear between the two frames can then be mistaken for damage.
  */
 function checkFrames(frames: Iterable<Frame>): { isDamaged: boolean; intactBytes: number } {
   let intactBytes = 0
