@@ -73,8 +73,8 @@ export class RecordKeeper {
       else if (text !== undefined) this.#warned(DAMAGED)
       this.#isRestored = true
       this.#trouble = undefined
-      // The stop came during this read, so `close` has not saved. The history is still open,
-      // because it writes its entry for the stop after this read.
+      // The stop came during this read, so `close` has not saved. The history stays open until
+      // it has written its pending entries, which come after this read.
       if (this.#isClosed) await this.#save()
     } catch (error) {
       if (!(error instanceof HistoryError)) throw error

@@ -204,6 +204,8 @@ export function draftOf(path: string): string {
 }
 
 export function removeDraft(draft: string): void {
+  // `force` does not cover a path that leads through a file.
+  if (!existsSync(`${dirname(draft)}/`)) return
   for (const suffix of ['', ...AUXILIARY_SUFFIXES]) rmSync(draft + suffix, { force: true })
 }
 

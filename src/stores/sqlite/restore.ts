@@ -133,8 +133,7 @@ function checkReadable(file: string): void {
     accessSync(file, constants.R_OK)
     if (statSync(file).isFile()) return
   } catch (error) {
-    if (codeOf(error) === 'EACCES') throw new StoreError(`this user may not read ${file}`)
-    if (!isMissing(error)) throw error
+    if (!isMissing(error)) throw new StoreError(`this user may not read ${file}`)
   }
   throw new StoreError(`there is no file ${file}; name a backup`)
 }

@@ -265,6 +265,12 @@ describe('nothing is restored, and nothing changes', () => {
     }
   })
 
+  test("a restore names the file that is in the way of the store's folder", async () => {
+    const { backup } = await makeBoth({ '/a': '2' }, {})
+    for (const path of [join(backup, 'fence.db'), join(backup, 'deep', 'fence.db')])
+      await assert.rejects(restoreNow(backup, path), /is a file, not a folder/)
+  })
+
   test('a restore says that the backup is missing if its path leads through a file', async () => {
     const { backup, path } = await makeBoth({ '/a': '2' }, {})
     await assert.rejects(restoreNow(join(backup, 'b.db'), path), /there is no file .*b\.db; name a/)
