@@ -326,7 +326,7 @@ export class Fence implements PeerHooks {
     spending?.committed(raised)
     const decidable = takeOut(writes, (pending) => canDecide(pending, mark, raise))
     this.#decideAll(decidable, mark, spending)
-    spending?.giveBackIfUnused(mark)
+    spending?.returnIfUnused(mark)
   }
 
   /**

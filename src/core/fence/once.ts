@@ -79,7 +79,7 @@ export class Spending {
    * Gives the token back if it was spent, but no write has used it. The write may have timed out,
    * or its client may have disconnected.
    */
-  giveBackIfUnused(mark: KnownMark | undefined): void {
+  returnIfUnused(mark: KnownMark | undefined): void {
     if (this.#hasSucceeded && mark?.spentBy !== this.id)
       void this.#replica.returnToken(this.#scope, this.id)
   }
