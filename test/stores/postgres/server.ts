@@ -75,6 +75,8 @@ async function startIn(
     shared_buffers: '16MB',
     full_page_writes: 'off',
     log_min_error_statement: 'panic',
+    // The default of PostgreSQL 13 is md5.
+    password_encryption: 'scram-sha-256',
     ...settings,
   }
   const lines = Object.entries(all).map(([name, value]) => `${name} = '${value}'\n`)

@@ -252,7 +252,11 @@ describe('PostgreSQL, with all kinds of settings', { skip: WITHOUT_POSTGRES }, (
     const { schema } = settings
     const key = await (await join(t, settings)).store.sealingKey(randomBytes(32))
     const [reader, writer] = [await newRole(), await newRole()]
-    await server.sql(`GRANT pg_read_all_data TO ${reader.role}; GRANT USAGE ON SCHEMA ${schema} TO ${reader.role};
+    // PostgreSQL 13 lacks this role.
+    const found = await server.sql("SELECT FROM pg_roles WHERE rolname = 'pg_read_all_data'")
+    const readAll =
+      found.length > 0 ? 'pg_read_all_data' : `SELECT ON ALL TABLES IN SCHEMA ${schema}`
+    await server.sql(`GRANT ${readAll} TO ${reader.role}; GRANT USAGE ON SCHEMA ${schema} TO ${reader.role};
       GRANT SELECT, INSERT, UPDATE ON ${schema}.sealing TO ${reader.role}`)
     await server.sql(postgresSchema(schema, writer.role))
     const client = new pg.Client(reader.url)

@@ -230,10 +230,9 @@ describe('PostgreSQL, when things go wrong', { skip: WITHOUT_POSTGRES }, () => {
     await blocker.query(`BEGIN; LOCK TABLE ${settings.schema}.leases`)
     const read = succeeds(a.store.lease('/jobs/1'))
     await until(async () => (await server.sql('SELECT FROM pg_locks WHERE NOT granted')).length > 0)
-    await server.sql(
-      `SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity
-       WHERE query LIKE '%.commit($1)%' AND pid <> pg_backend_pid()`,
-    )
+    const terminate = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+      WHERE query LIKE '%.commit($1)%' AND pid <> pg_backend_pid()`
+    await until(async () => (await server.sql(terminate)).length === 0, 'that backend has ended')
     await until(() => succeeds(a.commit()))
     await blocker.query('COMMIT')
     assert.equal(await read, true)

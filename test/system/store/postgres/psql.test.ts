@@ -197,7 +197,9 @@ test('connection parameters of PostgreSQL', { skip: WITHOUT_POSTGRES }, async (t
   await t.test('psql and the proxy open the same session, or both refuse', async () => {
     const psql = process.env['PSQL'] ?? PSQL
     const version = Number(/[0-9]+/.exec((await run(psql, ['--version'])).stdout))
-    for (const [url, expected, env] of [...likePsql, ...(version >= 16 ? likePsql16 : [])]) {
+    // psql 13 ignores HOME, which holds the files of these cases.
+    const known = [...(version > 13 ? likePsql : []), ...(version >= 16 ? likePsql16 : [])]
+    for (const [url, expected, env] of known) {
       const session = run(psql, ['-XwAtc', SESSION, url], { env: { ...defaults, ...env } })
       const result = typeof expected === 'string' ? expected : /psql: error/
       await expectSession(
