@@ -13,13 +13,43 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  shipped:
+    name: Read the Dockerfile's version of Node
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    outputs:
+      node: ${{ steps.read.outputs.node }}
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - id: read
+        run: sed -n 's/^ARG NODE_VERSION=/node=/p' Dockerfile >>"$GITHUB_OUTPUT"
+
+  lint:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 20
+          check-latest: true
+          cache: npm
+      # Every locked package must allow the oldest Node that the product allows.
+      - run: npm_config_engine_strict=true node .ci/build.js
+      - run: npm run lint
+
   quick:
+    needs: shipped
     runs-on: ubuntu-latest
     timeout-minutes: 20
     strategy:
       fail-fast: false
       matrix:
-        node: [22, 24]
+        node: [20, 22, '${{ needs.shipped.outputs.node }}']
     steps:
       - uses: actions/checkout@v7
         with:
@@ -31,6 +61,34 @@ jobs:
           check-latest: true
           cache: npm
       - run: npm test
+
+  tier:
+    needs: shipped
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        tier: [slow, system]
+        node: [20, '${{ needs.shipped.outputs.node }}']
+    # Some slow tests need root. The system tests install Debian's packages, and create network namespaces and mounts.
+    container:
+      image: node:${{ matrix.node }}-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # The compatibility tests build earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Let root use the runner's checkout
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - if: matrix.tier == 'system'
+        uses: mamba-org/setup-micromamba@v3
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: npm run test:${{ matrix.tier }}
 
   image:
     runs-on: ubuntu-latest
@@ -64,24 +122,3 @@ jobs:
       - name: Show the proxy's log
         if: failure()
         run: docker logs proxy
-
-  test:
-    runs-on: ubuntu-latest
-    timeout-minutes: 90
-    # The system tests install Debian's packages as root, and create network namespaces and mounts.
-    container:
-      image: node:20-bookworm
-      options: --privileged --init
-    steps:
-      - uses: actions/checkout@v7
-        with:
-          # The compatibility tests build earlier releases from the history.
-          fetch-depth: 0
-          persist-credentials: false
-      - name: Let root use the runner's checkout
-        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - run: bash .ci/run

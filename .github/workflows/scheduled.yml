@@ -1,0 +1,50 @@
+name: Scheduled
+
+on:
+  schedule:
+    - cron: '17 3 * * 1'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  cluster:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    # The test installs Debian's packages as root.
+    container:
+      image: node:24-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: npm run test:cluster
+
+  seeds:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - npm test
+          - npm run simulate -- --seed "$TEST_SEED" --seconds 1800
+          - npm run simulate:findings -- --seed "$TEST_SEED" --sequences 500
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 24
+          check-latest: true
+          cache: npm
+      - name: Choose a seed
+        run: echo "TEST_SEED=$((RANDOM * RANDOM))" | tee --append "$GITHUB_ENV"
+      - run: ${{ matrix.command }}
