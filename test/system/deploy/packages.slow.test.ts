@@ -117,21 +117,32 @@ describe('the packages', { timeout: 900_000 }, () => {
   })
 
   test(
-    'npm builds a package from git, and it works outside the checkout',
+    "the manual's command installs the program from git, and it works outside the checkout",
     { skip: lackingHistory() },
     async (t) => {
       const prefix = await temporaryFolder(t)
       provideSqlite(prefix)
       // npm's temporary clone is not below `prefix`.
       const env = { ...process.env, npm_config_better_sqlite3_local_prebuilds: prefix }
-      const pack = ['pack', '--silent', '--prefer-offline', `git+file://${process.cwd()}`]
-      const { stdout } = await promisify(execFile)('npm', pack, { cwd: prefix, env })
-      const global = ['--global', '--prefix', prefix, '--allow-scripts=better-sqlite3']
-      npmInstall(prefix, ...global, `./${stdout.trim()}`)
+      const [, flags = ''] =
+        /^npm (install --global .*) git\+file:/m.exec(
+          readFileSync('docs/start/install.md', 'utf8'),
+        ) ?? assert.fail('the manual lacks the command')
+      const args = [...flags.split(' '), '--prefix', prefix, '--prefer-offline', '--no-audit']
+      await promisify(execFile)('npm', [...args, `git+file://${process.cwd()}`], {
+        cwd: prefix,
+        env,
+      })
       await tryProgram(t, [path.join(prefix, 'bin/fencing-proxy')])
       assertLinksLead(path.join(prefix, 'lib/node_modules/fencing-proxy'))
     },
   )
+
+  test('a global install from git fails without --install-links, and names that flag', async (t) => {
+    const options = { cwd: await temporaryFolder(t), env: { npm_config_global: 'true' } }
+    const prepare = [path.resolve('deploy/release/prepare.js')]
+    await assert.rejects(promisify(execFile)(process.execPath, prepare, options), /--install-links/)
+  })
 
   test('the client is a package without dependencies', async (t) => {
     const project = await temporaryFolder(t)
