@@ -17,7 +17,7 @@ services:
 
   fence:
     build: ../..
-    image: fencing-proxy:0.6.0
+    image: fencing-proxy:0.7.0
     depends_on: [api]
     environment:
       FENCING_PROXY_UPSTREAM_URL: http://api:9000
