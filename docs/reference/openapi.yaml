@@ -1111,7 +1111,7 @@ components:
           type: number
           description: The longest wait for older writes that the settings allow, on any route. Absent in 0.3.0.
     Raiser:
-      description: Who raised a mark, as the mark itself has recorded it.
+      description: Who raised a mark, as stored with the mark.
       type: object
       required: []
       properties:
@@ -1149,7 +1149,7 @@ components:
           type: string
         heardAt:
           type: string
-          description: When the holder renewed it last.
+          description: When the holder last renewed the lease, or else when it was granted.
         until:
           type: string
     AskView:
@@ -1198,16 +1198,16 @@ components:
           anyOf:
             - type: string
             - type: 'null'
-          description: Since when the API has owed it a response. Null during an upload, once a response has begun, and while it waits. Absent in 0.3.0.
+          description: When the write began to wait for the API's response. Null during an upload, once a response has begun, and while the write waits for older writes. Absent in 0.3.0.
         endsBy:
           type: string
           description: When the proxy gives up on it, if the upstream stays silent until then.
         settleMs:
           type: number
-          description: How long newer owners wait after that.
+          description: How long newer owners wait after `endsBy`.
         waitsIn:
           type: string
-          description: 'For a write in several scopes that could pass in this one: another in which it has to wait.'
+          description: 'Set if the write has several scopes, and could pass in this one: another scope in which it has to wait.'
         replica:
           type: string
           description: The replica that handles the write, unless it is the responding one.
@@ -1224,10 +1224,10 @@ components:
           $ref: '#/components/schemas/HistoryEvent'
         at:
           type: string
-          description: The first of `count`, as ISO 8601.
+          description: When the first of the `count` events happened, as ISO 8601.
         until:
           type: string
-          description: The last of them.
+          description: When the last event happened.
         count:
           type: number
         route:
@@ -1257,10 +1257,10 @@ components:
           type: string
         path:
           type: string
-          description: Without its query.
+          description: The request's path, without the query.
         replica:
           type: string
-          description: The replica that recorded it, unless it is the responding one.
+          description: The replica that recorded the entry. Absent if that is the responding replica.
     ScopeView:
       description: '`GET /scopes/{scope}`: all that is known about one scope.'
       type: object
@@ -1286,7 +1286,7 @@ components:
           type: string
         inFlight:
           type: number
-          description: Writes in flight, and clients that wait for older writes or for the lease. Both cover all replicas.
+          description: How many writes are in flight, and how many clients wait for older writes or for the lease. Both counts cover all replicas.
         waiting:
           type: number
         settlingUntil:
@@ -1295,12 +1295,10 @@ components:
             - type: 'null'
         holder:
           type: string
-          description: Who has the lease.
         leasedUntil:
           type: string
         raisedBy:
           $ref: '#/components/schemas/Raiser'
-          description: Who raised the mark.
         lease:
           $ref: '#/components/schemas/LeaseView'
         asking:
@@ -1355,10 +1353,10 @@ components:
           $ref: '#/components/schemas/HistoryEvent'
         at:
           type: string
-          description: The first of `count`, as ISO 8601.
+          description: When the first of the `count` events happened, as ISO 8601.
         until:
           type: string
-          description: The last of them.
+          description: When the last event happened.
         count:
           type: number
         route:
@@ -1388,10 +1386,10 @@ components:
           type: string
         path:
           type: string
-          description: Without its query.
+          description: The request's path, without the query.
         replica:
           type: string
-          description: The replica that recorded it, unless it is the responding one.
+          description: The replica that recorded the entry. Absent if that is the responding replica.
         senders:
           type: number
           description: How many different senders there were, if more than one.
@@ -1406,13 +1404,13 @@ components:
           type: string
           description: Why the query failed. The replica's data is then missing.
     Severity:
-      description: '`action`: somebody has to do something, and `fencing-proxy status` exits with 1. `warning`: nothing needs to be done now, but the proxy is not healthy. `note`: it is, and this is still worth knowing.'
+      description: '`action`: somebody has to do something, and `fencing-proxy status` exits with 1. `warning`: nothing needs to be done now, but the proxy is not healthy. `note`: worth knowing, but does not make the proxy unhealthy.'
       anyOf:
         - const: action
         - const: warning
         - const: note
     TroubleCode:
-      description: '- `stop`: the proxy is stopping. - `start`: it has started, and the store has not responded yet. - `handover`: it has started while its predecessor still has the SQLite store. - `slow`: a commit or a query is slow. - `silent`: a commit has had no response for ten seconds. - `marks_lost`: a shared store has lost marks, and refuses commits. - `error`: anything else. The text has the error as it came.'
+      description: '- `stop`: the proxy is stopping. - `start`: the proxy has started, and the store has not responded yet. - `handover`: the proxy has started while its predecessor still has the SQLite store open. - `slow`: a commit or a query is slow. - `silent`: a commit has had no response for ten seconds. - `marks_lost`: a shared store has lost marks, and refuses commits. - `error`: anything else. The text contains the original error message.'
       anyOf:
         - const: stop
         - const: start
@@ -1442,7 +1440,7 @@ components:
           $ref: '#/components/schemas/TroubleCode'
           description: Absent up to 0.4.0. Later versions may add codes.
     MarksLost:
-      description: The history knows higher tokens than the store. It is only a warning if an unknown reset may explain that.
+      description: The history contains higher tokens than the store. This is only a warning if a reset of which the proxy has no record may explain that.
       type: object
       required:
         - severity
@@ -1460,10 +1458,10 @@ components:
           type: string
         count:
           type: number
-          description: In at least this many scopes.
+          description: At least this many scopes are affected.
         scope:
           type: string
-          description: One of them, and the token that it had.
+          description: One affected scope, and its token in the history.
         token:
           type: string
     BelowFloor:
@@ -1483,10 +1481,10 @@ components:
           const: below_floor
         count:
           type: number
-          description: In how many scopes. Each replica remembers 100.
+          description: How many scopes are affected. Each replica remembers at most 100.
         scope:
           type: string
-          description: These three are of the last such write.
+          description: '`scope`, `token` and `at` describe the last such write.'
         token:
           type: string
         at:
@@ -1512,24 +1510,24 @@ components:
           description: Absent for the responding replica.
         event:
           type: string
-          description: That of the log line.
+          description: The `event` of the log line.
         code:
           type: string
           description: Tells apart the conditions of one event. Absent up to 0.4.0.
         summary:
           type: string
-          description: These three are for people, and their words may change.
+          description: '`summary`, `cause` and `remedy` are for people, and their wording may change.'
         cause:
           type: string
         remedy:
           type: string
         command:
           type: string
-          description: The command of the remedy, if the cause decides it.
+          description: The remedy's command, if it depends on the cause.
         since:
           type: string
     SourceUnreadable:
-      description: The history or another replica cannot be read, so other findings may be missing. It is a warning until that has gone on.
+      description: The history or another replica cannot be read, so other findings may be missing. A failure that may end by itself is a warning at first.
       type: object
       required:
         - severity
@@ -1548,7 +1546,7 @@ components:
           type: string
         code:
           $ref: '#/components/schemas/TroubleCode'
-          description: As in `store_failing`. Absent for a replica.
+          description: As in `store_failing`. Absent in `replica_unreadable`.
     ModesDiffer:
       description: These replicas do not fence the same writes under the same scopes as the responding one. It is a warning during a rollout.
       type: object
@@ -1595,10 +1593,10 @@ components:
           description: A result, a status or an error.
         replica:
           type: string
-          description: Present if all came to this other replica.
+          description: Set if all these requests came to one replica other than the responding one.
         writes:
           type: number
-          description: '`count` of so many recent writes have not worked.'
+          description: How many recent writes were judged. `count` of them have not worked.
         reasons:
           type: array
           items:
@@ -1617,7 +1615,7 @@ components:
           description: There are several replicas, and all these writes came to the responding one.
         name:
           type: string
-          description: 'Their route works, and only the writes under this declared name do not. Commands up to 0.4.0 ignore this field, so `route` and `routes` then say the same: `/** under the name backup`.'
+          description: 'Set if the route works, and only the writes under this declared name fail. Commands up to 0.4.0 ignore this field, so `route` and `routes` then include the name: `/** under the name backup`.'
         kind:
           anyOf:
             - const: api_unreachable
@@ -1626,7 +1624,7 @@ components:
           type: array
           items:
             type: string
-          description: Those of the failed writes.
+          description: The routes of the failed writes.
     Writer:
       description: A program that sends writes.
       type: object
@@ -1663,10 +1661,10 @@ components:
           description: A result, a status or an error.
         replica:
           type: string
-          description: Present if all came to this other replica.
+          description: Set if all these requests came to one replica other than the responding one.
         writes:
           type: number
-          description: '`count` of so many recent writes have not worked.'
+          description: How many recent writes were judged. `count` of them have not worked.
         reasons:
           type: array
           items:
@@ -1685,7 +1683,7 @@ components:
           description: There are several replicas, and all these writes came to the responding one.
         name:
           type: string
-          description: 'Their route works, and only the writes under this declared name do not. Commands up to 0.4.0 ignore this field, so `route` and `routes` then say the same: `/** under the name backup`.'
+          description: 'Set if the route works, and only the writes under this declared name fail. Commands up to 0.4.0 ignore this field, so `route` and `routes` then include the name: `/** under the name backup`.'
         kind:
           const: writes_refused
         route:
@@ -1695,12 +1693,12 @@ components:
           type: array
           items:
             type: string
-          description: The first few.
+          description: The first few senders.
         writers:
           type: array
           items:
             $ref: '#/components/schemas/Writer'
-          description: The first few, told apart by `User-Agent`. Absent in 0.3.0.
+          description: The first few senders, told apart by `User-Agent`. Absent in 0.3.0.
     LeasesRefused:
       description: The last ten or more requests for a lease were invalid or forbidden.
       type: object
@@ -1726,7 +1724,7 @@ components:
           description: A result, a status or an error.
         replica:
           type: string
-          description: Present if all came to this other replica.
+          description: Set if all these requests came to one replica other than the responding one.
         kind:
           const: leases_refused
         senders:
@@ -1734,7 +1732,6 @@ components:
           items:
             type: string
     WriteExample:
-      description: A write as an example.
       type: object
       required:
         - method
@@ -1776,7 +1773,7 @@ components:
           type: string
         durationMs:
           type: number
-          description: After a timeout, the API may have needed longer.
+          description: How long the write took. After a timeout, the API may have worked on it for longer.
         limitMs:
           type: number
           description: The current value of the setting.
@@ -1816,13 +1813,13 @@ components:
             - const: declared
             - const: pass
             - const: optional
-          description: '`narrow`: a scope for each id. `wide`: one scope. `declared`: the workers name the scopes. `pass`: for requests that only read. `optional`: for those that write if they have a token.'
+          description: '`narrow`: a scope for each id. `wide`: one scope. `declared`: the workers name the scopes. `pass`: for requests that only read. `optional`: for requests that write if they have a token.'
         route:
           type: string
           description: As YAML.
         pattern:
           type: string
-          description: As a value of `--scope`, if it has only a path.
+          description: The route as a value of `--scope`, if the route consists only of a path.
         scope:
           type: string
           description: The scope of one of its writes.
@@ -1839,9 +1836,9 @@ components:
           type: string
         suggestion:
           $ref: '#/components/schemas/Suggestion'
-          description: It belongs at the start of `routes`.
+          description: A route that lets the request pass. It belongs at the start of `routes`.
     Refusals:
-      description: Those of one route and one reason. The first two kinds were forwarded, and may have landed out of order.
+      description: The listed writes of one route and one reason. In `stale_forwarded` and `writes_overlapped`, the writes were forwarded, and may have been applied out of order.
       type: object
       required:
         - severity
@@ -1882,7 +1879,7 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/PossibleRead'
-          description: Those among them whose names say that they read.
+          description: The requests among these whose method or path suggests that they only read.
         kind:
           anyOf:
             - const: stale_forwarded
@@ -1896,14 +1893,14 @@ components:
           type: array
           items:
             type: string
-          description: Their methods that only read, such as PROPFIND.
+          description: The methods of these requests that only read, such as PROPFIND.
         uncorrected:
           type: array
           items:
             $ref: '#/components/schemas/WriteExample'
-          description: Up to 20 observed ones whose method, path and `User-Agent` have not come since in a write that would pass. Absent if they were not observed, and in 0.3.0.
+          description: 'Up to 20 observed writes that are not known to be corrected: no later write with the same method, path and `User-Agent` would have passed. Absent if the writes were not observed, if they were stale or overlapped, and in 0.3.0.'
     NoRoute:
-      description: Those that match no route.
+      description: The listed writes that match no route.
       type: object
       required:
         - severity
@@ -1942,7 +1939,7 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/PossibleRead'
-          description: Those among them whose names say that they read.
+          description: The requests among these whose method or path suggests that they only read.
         kind:
           const: no_route
         suggestions:
@@ -1952,10 +1949,10 @@ components:
           description: With these routes at the end of `routes`, the writes are accepted.
         replacement:
           $ref: '#/components/schemas/Suggestion'
-          description: 'If the present scopes cannot cover the writes: a route to replace all that fence.'
+          description: 'Set if the present scopes cannot cover the writes: one route to replace all routes that fence.'
         isEnforcing:
           type: boolean
-          description: A route enforces, so new names of scopes would let old owners return.
+          description: Whether any route enforces. Renaming scopes would then let former owners write again.
         hasTokens:
           type: boolean
           description: Some of the writes have come with a token.
@@ -1974,7 +1971,7 @@ components:
               type: string
           description: A write for which there is no suggestion, and why.
     ScopesAffected:
-      description: Scopes that need attention. `busy` has their details. A long wait is `scopes_stuck` only if it outlasts what the settings allow.
+      description: Scopes that need attention. `Overview.busy` contains their details. A long wait is `scopes_stuck` only if it outlasts what the settings allow.
       type: object
       required:
         - severity
@@ -2015,7 +2012,7 @@ components:
         at:
           type: string
     NamesConflict:
-      description: Two writes changed one URL under names that do not fence each other. It comes from a sample of the writes.
+      description: Two writes changed one URL under names that do not fence each other. The finding is based on a sample of the writes.
       type: object
       required:
         - severity
@@ -2057,7 +2054,7 @@ components:
           type: string
           description: The last such write that was recorded.
     InvalidRequests:
-      description: Within 26 hours, a request was refused before it had a route, as invalid HTTP is in every mode.
+      description: Within 26 hours, a request was refused before it had a route. Invalid HTTP, for example, is refused in every mode.
       type: object
       required:
         - severity
@@ -2102,7 +2099,7 @@ components:
                 type: number
               until:
                 type: string
-          description: Those of the last 26 hours, as far as there was room. Those with a token come first.
+          description: The requests of the last 26 hours that the records had room for. Those with a token come first.
     SettlingAfterCrash:
       description: New owners wait for writes that an earlier run or a dead replica may have left in flight.
       type: object
@@ -2149,17 +2146,17 @@ components:
           description: The proxy was started with `--observe`.
         since:
           type: string
-          description: The writes that were observed since that time, and how many of them enforcing would have refused.
+          description: '`writes` were observed since this time. Enforcing would have refused `wouldRefuse` of them.'
         writes:
           type: number
         wouldRefuse:
           type: number
         until:
           type: string
-          description: The last of those.
+          description: The time of the last write that enforcing would have refused.
         unlistedUntil:
           type: string
-          description: The last write that enforcing may still refuse, and that was only counted. Absent after 26 hours.
+          description: The time of the last write that enforcing may still refuse, and that the records counted but did not list. Absent after 26 hours.
         isPassing:
           type: boolean
           description: Writes have succeeded since `until`, and enforcing would have passed them all.
@@ -2172,7 +2169,7 @@ components:
               type: number
             status:
               type: number
-          description: 'Present until a write that would have passed gets a status below 400: how many got another, and the lowest.'
+          description: Present until a write that would have passed gets a status below 400. `count` such writes got a higher status, and `status` is the lowest of those.
     NothingFencedYet:
       description: No write has passed the fence and succeeded under the current routes and upstream.
       type: object
@@ -2247,10 +2244,10 @@ components:
           type: string
         name:
           type: string
-          description: The name that they declared, if it is not allowed.
+          description: The name that the writes declared, if it is not allowed.
         isRest:
           type: boolean
-          description: There was no room to list these writes. The fields above describe only the last of them, and are empty if the writes are old, or the routes have changed.
+          description: Whether the records had no room to list these writes. The fields above then describe only the last of them. Those fields are empty if the writes are old, or if the routes have changed.
         count:
           type: number
         since:
@@ -2270,7 +2267,7 @@ components:
       properties:
         route:
           type: string
-          description: Its path. `none` stands for writes without a route, and `others` for removed routes and those beyond the limit of the records.
+          description: The route's path. `none` stands for writes without a route. `others` stands for removed routes, and for routes that the records had no room for.
         mode:
           anyOf:
             - const: enforce
@@ -2301,7 +2298,7 @@ components:
           description: What the fence has decided, or would have.
         since:
           type: string
-          description: The first write.
+          description: The time of the first write.
         lastSuccessAt:
           type: string
         lastFailureAt:
@@ -2320,7 +2317,7 @@ components:
               type: number
             example:
               $ref: '#/components/schemas/WriteExample'
-          description: From its last byte to the end of the response.
+          description: The slowest write, measured from its last byte to the end of the response.
         refusals:
           type: array
           items:
@@ -2334,12 +2331,12 @@ components:
       properties:
         name:
           type: string
-          description: Absent in the one item that counts the writes under all further names.
+          description: Absent in the one item that counts the writes under all unlisted names.
         writes:
           type: number
         until:
           type: string
-          description: The last of them.
+          description: The time of the last such write.
     RefusedRequests:
       description: The requests of the last 26 hours that were refused for anything but a stale token or a held lease.
       type: object
@@ -2350,7 +2347,7 @@ components:
       properties:
         writes:
           type: number
-          description: Invalid requests count too.
+          description: Includes invalid requests.
         leases:
           type: number
         names:
@@ -2385,9 +2382,9 @@ components:
           description: The same routes as YAML.
         replacesFile:
           type: boolean
-          description: The file has routes, too. They have no effect.
+          description: Whether the file also contains routes, which then have no effect.
     Launch:
-      description: How the responding proxy was started. It has no credential.
+      description: How the responding proxy was started. Contains no credentials.
       type: object
       required:
         - serve
@@ -2414,14 +2411,14 @@ components:
           type: array
           items:
             type: string
-          description: The first words of a `run` that reaches it from the same machine.
+          description: The first words of a `run` command that reaches the proxy from the same machine.
         tokenHeader:
           type: string
         storeFlags:
           type: array
           items:
             type: string
-          description: The flags that name its store to a command such as `store resume`. Absent up to 0.4.0.
+          description: The flags that select its store in a command such as `store resume`. Absent up to 0.4.0.
     Overview:
       description: '`GET /overview`: the overall status, and the scopes that need attention.'
       type: object
@@ -2459,12 +2456,12 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/ScopeView'
-          description: Scopes with a waiting client, a settling or unanswered write, a recent manual change, or a mark that seems too high. At most `MOST_BUSY`, longest wait first.
+          description: Scopes with a waiting client, a settling or unanswered write, a recent manual change, or a mark that seems too high. At most 100, longest wait first.
         recent:
           type: array
           items:
             $ref: '#/components/schemas/RecentEntry'
-          description: Refused writes, and new owners, in the last hour. The newest of each come first, and there is one entry for each scope, event and result, or without a scope for each route. Writes that still match no route have one for each path without its ids.
+          description: The refused writes and the new owners of the last hour, grouped by event and result, newest first within each group. A group has one entry for each scope. Writes without a scope get one entry for each route. Writes that still match no route get one for each path, ignoring its ids.
         settleTooShort:
           type: array
           items:
@@ -2484,7 +2481,7 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/RouteView'
-          description: The routes with writes, and the first of those without.
+          description: The routes that have had writes. Other routes fill the list up to 20 rows.
         fencesGet:
           type: boolean
           description: 'Whether a route lists GET, other than one with `mode: pass`. Absent up to 0.6.0.'
@@ -2502,7 +2499,7 @@ components:
         launch:
           $ref: '#/components/schemas/Launch'
     Problem:
-      description: Every refusal (RFC 9457). `detail` says what to do.
+      description: The body of a refusal (RFC 9457). `detail` says what to do.
       type: object
       required:
         - title
@@ -2520,7 +2517,7 @@ components:
           description: The scope that was not found, as the request named it.
         hint:
           type: string
-          description: Names the value of `legacy` that an older program needs.
+          description: Says which value of the setting `legacy` an older client needs.
     ScopeRow:
       type: object
       required:
@@ -2540,7 +2537,7 @@ components:
           type: string
         inFlight:
           type: number
-          description: Writes in flight, and clients that wait for older writes or for the lease. Both cover all replicas.
+          description: How many writes are in flight, and how many clients wait for older writes or for the lease. Both counts cover all replicas.
         waiting:
           type: number
         settlingUntil:
@@ -2549,7 +2546,6 @@ components:
             - type: 'null'
         holder:
           type: string
-          description: Who has the lease.
         leasedUntil:
           type: string
     ScopeList:
@@ -2578,9 +2574,9 @@ components:
           description: How long takeovers may still have to wait for writes of an earlier run or a dead replica.
         trouble:
           type: string
-          description: 'Why the list is incomplete: a replica does not respond, or the store does not, and these are only the scopes in memory.'
+          description: Why the list is incomplete. Either a replica does not respond, or the store does not. Without the store, only the scopes in memory are listed.
     Raised:
-      description: '`POST /release` and `POST /raise`, at the socket only.'
+      description: '`POST /release` and `POST /raise`, which only the admin socket serves.'
       type: object
       required:
         - scope
@@ -2602,7 +2598,7 @@ components:
           description: Whose lease has ended.
         asking:
           type: number
-          description: How many wait for the lease. The first of them gets it.
+          description: How many clients wait for the lease. The first of them gets it.
     PruneProgress:
       description: The totals so far. All values are JSON. A dry run reports what a real one would.
       type: object
@@ -2614,7 +2610,7 @@ components:
       properties:
         scanned:
           type: number
-          description: With `below`, it first counts all marks of the store, and begins again when `limitedBy` appears.
+          description: How many marks have been read. With `below`, the first pass counts all marks of the store. The count restarts with the second pass, which is when `limitedBy` appears.
         pruned:
           type: number
         kept:
@@ -2626,7 +2622,7 @@ components:
           properties:
             external:
               type: number
-              description: 'Not known to be issued by a lease, or close to the highest token. With `below`: above the floor.'
+              description: Marks that no lease is known to have issued, or that are close to `token.max`. With `below`, the marks above the chosen floor.
             recent:
               type: number
             inUse:
@@ -2656,7 +2652,7 @@ components:
             type: string
           description: 'With `below`, after the first pass: which histories may lack a token that is in use.'
     PruneLine:
-      description: One line of the response to `POST /prune`. The last one has `done` or `error`.
+      description: One line of the response to `POST /prune`. The last line contains `done` or `error`.
       anyOf:
         - $ref: '#/components/schemas/PruneProgress'
         - type: object
@@ -2672,7 +2668,7 @@ components:
             error:
               type: string
     Reloaded:
-      description: '`POST /reload`, at the socket only.'
+      description: '`POST /reload`, which only the admin socket serves.'
       type: object
       required:
         - mistakes

@@ -135,7 +135,7 @@ export interface Overview {
   readonly settings: Settings
   /**
    * Scopes with a waiting client, a settling or unanswered write, a recent manual change, or a mark
-   * that seems too high. At most `MOST_BUSY`, longest wait first.
+   * that seems too high. At most 100, longest wait first.
    */
   readonly busy: readonly ScopeView[]
   /**
@@ -150,7 +150,7 @@ export interface Overview {
   readonly replicas: readonly ReplicaView[]
   /** All conclusions, the most urgent first. The proxy is healthy only if all are notes. */
   readonly findings: readonly Finding[]
-  /** The routes that have had writes. Other routes fill the list up to `MAX_IDLE_ROUTES`. */
+  /** The routes that have had writes. Other routes fill the list up to 20 rows. */
   readonly routes: readonly RouteView[]
   /** Whether a route lists GET, other than one with `mode: pass`. Absent up to 0.6.0. */
   readonly fencesGet?: boolean | undefined

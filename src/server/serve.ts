@@ -23,8 +23,8 @@ export interface Running {
    */
   close(): Promise<Stopped>
   /**
-   * Applies another configuration without refusing a request, and logs what needs a restart. If it
-   * rejects with a `StartError`, nothing changes. It rejects once a stop is past `shutdownDelay`.
+   * Applies another configuration, and logs what needs a restart. If it rejects with a
+   * `StartError`, nothing changes. It rejects once a stop is past `shutdownDelay`.
    */
   reload(config: Config): Promise<Applied>
   /**

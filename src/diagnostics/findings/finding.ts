@@ -2,9 +2,9 @@
 import type { TroubleCode } from '../trouble.ts'
 
 /**
- * - `action`: somebody has to do something, and `fencing-proxy status` exits with 1.
- * - `warning`: nothing needs to be done now, but the proxy is not healthy.
- * - `note`: worth knowing, but does not make the proxy unhealthy.
+ * `action`: somebody has to do something, and `fencing-proxy status` exits with 1.
+ * `warning`: nothing needs to be done now, but the proxy is not healthy.
+ * `note`: worth knowing, but does not make the proxy unhealthy.
  */
 export type Severity = 'action' | 'warning' | 'note'
 
@@ -297,11 +297,11 @@ export interface NoRoute extends Listed {
 
 export interface Suggestion {
   /**
-   * - `narrow`: a scope for each id.
-   * - `wide`: one scope.
-   * - `declared`: the workers name the scopes.
-   * - `pass`: for requests that only read.
-   * - `optional`: for requests that write if they have a token.
+   * `narrow`: a scope for each id.
+   * `wide`: one scope.
+   * `declared`: the workers name the scopes.
+   * `pass`: for requests that only read.
+   * `optional`: for requests that write if they have a token.
    */
   readonly kind: 'narrow' | 'wide' | 'declared' | 'pass' | 'optional'
   /** As YAML. */
