@@ -39,6 +39,8 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
    */
   readonly #agents = new Map<Socket, http.Agent>()
   readonly #resends = new WeakMap<http.IncomingMessage, Resend>()
+  /** The requests whose current attempt has not got its socket yet. */
+  readonly #withoutSocket = new WeakSet<http.IncomingMessage>()
   #isStopped = false
   /**
    * Before the proxy was first reached, a closed port may mean a wrong URL. Afterwards, it means a
@@ -59,8 +61,13 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
       toProxy: true,
       ignorePath: true,
     })
-    // Errors are handled on each request.
-    this.#proxy.on('error', () => undefined)
+    // `#prepare` handles the errors of a request, but http-proxy reports a request only once it has
+    // its socket.
+    this.#proxy.on('error', (error, req, to) => {
+      if (!this.#withoutSocket.delete(req) || req.socket.destroyed) return
+      req.unpipe().resume()
+      this.#fail(to, this.#describeOutage(reasonOf(error)))
+    })
     this.#proxy.on('proxyReq', (outgoing, req, res) => this.#exchange(outgoing, req, res))
     this.#proxy.on('proxyReqWs', (outgoing, req, socket) => this.#tunnel(outgoing, req, socket))
   }
@@ -116,6 +123,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     // `copyHead` sets the headers. If http-proxy saw `Expect`, it would send them without a
     // `proxyReq` event.
     req.headers = head === undefined ? {} : { connection: 'Upgrade', upgrade: 'websocket' }
+    this.#withoutSocket.add(req)
     if (to instanceof http.ServerResponse) this.#proxy.web(req, to, options)
     else this.#proxy.ws(req, to, head, options)
   }
@@ -249,6 +257,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     to: http.ServerResponse | Duplex,
   ): void {
     const { socket } = req
+    this.#withoutSocket.delete(req)
     copyHead(req, outgoing, this.#settings)
     for (const [name, value] of Object.entries(this.#ownership.headers))
       outgoing.setHeader(name, value)

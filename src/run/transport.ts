@@ -5,6 +5,7 @@ import https from 'node:https'
 import net, { isIP } from 'node:net'
 import { asError, codeOf } from '../base/errors.ts'
 import { pause } from '../client/timers.ts'
+import { allowFirstRequest } from '../http/net/first-request.ts'
 import type { RunSettings } from './settings.ts'
 
 /**
@@ -18,7 +19,17 @@ const RECONNECT_MS = 200
 /** Takes a connected `socket` from a request's options, as Node's agent for HTTPS does. */
 class PlainAgent extends http.Agent {
   override createConnection(options: http.ClientRequestArgs & { socket?: net.Socket }) {
-    return options.socket ?? super.createConnection(options)
+    if (options.socket === undefined) return super.createConnection(options)
+    allowFirstRequest(options.socket)
+    return options.socket
+  }
+}
+
+class TlsAgent extends https.Agent {
+  override createConnection(options: https.RequestOptions & { socket?: net.Socket }) {
+    const socket = super.createConnection(options) as net.Socket
+    if (options.socket !== undefined) allowFirstRequest(socket)
+    return socket
   }
 }
 
@@ -28,7 +39,7 @@ export function createAgent({ url, tls }: RunSettings): http.Agent {
   // Set the server name, which Node would otherwise take from the Host header. An IP address is
   // verified, but not sent as the server name (RFC 6066, 3).
   const servername = isIP(hostnameOf(url)) === 0 ? url.hostname : ''
-  return new https.Agent({ ...options, ...tls, servername })
+  return new TlsAgent({ ...options, ...tls, servername })
 }
 
 export function hasIdleConnection({ freeSockets }: http.Agent): boolean {

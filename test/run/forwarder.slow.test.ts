@@ -13,7 +13,7 @@ import { WebSocket, WebSocketServer } from 'ws'
 import { selfSigned, selfSignedBy } from '../support/certificate.ts'
 import { freePort } from '../support/free-port.ts'
 import { listenOn, startProxy, startUpstream, temporaryFolder, write } from '../support/harness.ts'
-import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
+import { SCOPE, preloading, startFence, startIdleRun, startRun } from './wrapper.ts'
 
 /** Sends one request as written, and returns all that comes back. */
 function send(
@@ -262,6 +262,25 @@ describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
     await Promise.all([once(socket, 'close'), write(proxy.port, 8)])
     await assert.rejects(once(new WebSocket(socket.url), 'open'), /409/)
     await run.exits(76)
+  })
+
+  test('speaks TLS with a proxy that responds to the handshake at once', async (t) => {
+    const { file } = await selfSigned(await temporaryFolder(t), 'IP:127.0.0.1')
+    const { proxy } = await startFence(t, {
+      tls: { cert: file, key: path.join(file, '../tls.key') },
+    })
+    // The response then arrives before the request gets its socket, which Node 24.24 checks.
+    const slow = preloading(`
+      import tls from 'node:tls'
+      const { connect } = tls
+      tls.connect = (...args) => {
+        const socket = connect(...args)
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300)
+        return socket
+      }`)
+    const url = `https://127.0.0.1:${proxy.port}`
+    const { local } = await startIdleRun(t, url, [...TOKEN, '--tls-ca', file], slow)
+    assert.match(await send(local, `PUT ${SCOPE}`), /^HTTP\/1.1 200/)
   })
 
   test('speaks TLS with a client certificate, and verifies the name of --url', async (t) => {

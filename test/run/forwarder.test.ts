@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import http from 'node:http'
+import type { Socket } from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { CONNECT_WITHIN_MS, Forwarder } from '../../src/run/forwarder.ts'
@@ -331,4 +332,26 @@ test('a write that stops have refused for too long gets the refusal', async (t) 
   const now = performance.now.bind(performance)
   t.mock.method(performance, 'now', () => now() + RESEND_WITHIN_MS)
   assert.equal((await response).status, 503)
+})
+
+test('a request that fails before it has a socket gets a 502, and the next one works', async (t) => {
+  const upstream = await startUpstream(t)
+  const { port } = await startForwarder(t, upstream.url)
+  const client = await connect(t, port)
+  type OnSocket = (this: http.ClientRequest, socket: Socket, error?: Error) => void
+  const onSocket = Reflect.get(http.ClientRequest.prototype, 'onSocket') as OnSocket
+  // Node 24.24 does this if a connection is closed just as it is reused.
+  const hangUp: OnSocket = function (socket) {
+    onSocket.call(this, socket, new Error('socket hang up'))
+  }
+  t.mock.method(http.ClientRequest.prototype, 'onSocket', hangUp, { times: 1 })
+  const body = 'x'.repeat(1_000_000)
+  client.send(head(41, `Content-Length: ${body.length}`) + body)
+  await until(() => /^HTTP\/1.1 502[^]*socket hang up/.test(client.received))
+  client.send(`${head(41, 'Content-Length: 4')}next`)
+  await until(() => client.received.includes('HTTP/1.1 200'))
+  assert.deepEqual(
+    upstream.seen.map((seen) => seen.body),
+    ['next'],
+  )
 })

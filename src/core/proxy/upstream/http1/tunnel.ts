@@ -11,6 +11,7 @@ import { flushHead } from '../../../../http/body.ts'
 import { namesOf } from '../../../../http/headers.ts'
 import { connectorTo, type Connect } from '../connect.ts'
 import { drop } from '../../../../http/net/drop.ts'
+import { allowFirstRequest } from '../../../../http/net/first-request.ts'
 import type { Exchange, Forwarder, ForwardSettings, Outgoing } from '../exchange.ts'
 import { FrameScanner } from './frames.ts'
 import { Pins, TOO_MANY_PINS, type Pin, type PinningSettings } from './pins.ts'
@@ -128,8 +129,12 @@ class Tunnel implements Exchange {
         // If the connection failed, there is no socket. Node's types do not allow for that.
         done?.(error, socket as Socket)
       }
+      const connected = (error: Error | null, socket: Socket | null) => {
+        if (socket !== null) allowFirstRequest(socket)
+        opened(error, socket)
+      }
       const pinned = pin?.detach()
-      if (pinned === undefined) this.#stopConnecting = connect(opened)
+      if (pinned === undefined) this.#stopConnecting = connect(connected)
       // Wait until `watch` has received the request, so that the request can still be aborted.
       else process.nextTick(opened, null, pinned)
       return undefined

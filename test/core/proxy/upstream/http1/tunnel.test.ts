@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import http, { ServerResponse, type IncomingMessage } from 'node:http'
-import type { Socket } from 'node:net'
+import net, { type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { Worker } from 'node:worker_threads'
 import { WebSocket, WebSocketServer } from 'ws'
 import type { ExchangeFacts } from '../../../../../src/base/outcome.ts'
 import { createTunnel } from '../../../../../src/core/proxy/upstream/http1/tunnel.ts'
@@ -307,6 +308,26 @@ describe('an upgrade that fails', () => {
     await inFlight(0)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
     assert.equal((await write(proxy.port, 42)).status, 200)
+  })
+
+  test('a refusal that the upstream sends before the handshake is passed on', async (t) => {
+    const upstream = new Worker(
+      `const refuse = (socket) =>
+        socket.on('error', () => {}).write('HTTP/1.1 429 Busy\\r\\nContent-Length: 0\\r\\n\\r\\n')
+      const server = require('net').createServer(refuse).listen(0, '127.0.0.1', () => {
+        require('worker_threads').parentPort.postMessage(server.address().port)
+      })`,
+      { eval: true },
+    )
+    t.after(() => upstream.terminate())
+    const [port] = (await once(upstream, 'message')) as [number]
+    const proxy = await startProxy(t, `http://127.0.0.1:${port}`)
+    // The refusal then arrives before the request gets its socket, which Node 24.24 checks.
+    const block = () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100)
+    t.mock.method(net, 'connect', (options: net.NetConnectOpts) =>
+      net.createConnection(options).once('connect', block),
+    )
+    assert.equal((await open(t, proxy.port, 41)).status, 429)
   })
 
   test('an upstream that cannot be reached: 502 unreachable, nothing unknown', async (t) => {
