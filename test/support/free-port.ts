@@ -12,8 +12,19 @@ export async function freePort(): Promise<number> {
     const port = randomInt(11_000, 32_768)
     if (handedOut.has(port)) continue
     handedOut.add(port)
-    if (await canListenOn(port)) return port
+    if ((await reserve(port)) && (await canListenOn(port))) return port
   }
+}
+
+/**
+ * Keeps other test processes from choosing the port until this one ends. On Linux, an abstract socket is such a lock.
+ */
+function reserve(port: number): Promise<boolean> {
+  if (process.platform !== 'linux') return Promise.resolve(true)
+  return new Promise((resolve) => {
+    const lock = net.createServer().once('error', () => resolve(false))
+    lock.unref().listen(`\0fencing-proxy-test-port-${port}`, () => resolve(true))
+  })
 }
 
 export function canListenOn(port: number): Promise<boolean> {
