@@ -6,6 +6,7 @@ import { pathToFileURL } from 'node:url'
 import type { ScopeList, ScopeView } from '../../../src/diagnostics/views.ts'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { getJson, told } from '../../admin/ask.ts'
+import { historyWritten } from '../../cli/operator.ts'
 import { leased, release as releaseLease, renew, type Leased } from '../../core/lease/asks.ts'
 import { NO_ETCD, startEtcd } from '../../stores/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../stores/postgres/server.ts'
@@ -73,17 +74,17 @@ async function upgrade(
   let old = await start(cli)
   assert.equal((await write(old.port, HIGH, UNICODE)).status, 200)
   assert.equal((await write(old.port, 5, ONCE)).status, 200)
+  const hasHistory = REPLICA_RELEASES.some((release) => release === commit)
+  if (hasHistory) await historyWritten(old)
   if (hasLeases) {
     await stop(old)
     old = await start(cli, { leases: {} })
   }
   const grant = hasLeases && (await leased(old.port, { scope, holder: 'a', ttl: '1h' }))
   const marks = await marksOf(old)
+  if (hasHistory) await historyWritten(old)
   const { raisedBy, history = [] } = await getJson<Partial<ScopeView>>(old, '/scopes/once/1')
-  assert.equal(
-    history.length > 0,
-    REPLICA_RELEASES.some((release) => release === commit),
-  )
+  assert.equal(history.length > 0, hasHistory)
   await stop(old, signal)
 
   const leasing = await start(CLI, { leases: {} })
