@@ -39,8 +39,8 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
    */
   readonly #agents = new Map<Socket, http.Agent>()
   readonly #resends = new WeakMap<http.IncomingMessage, Resend>()
-  /** The requests whose current attempt has not got its socket yet. */
-  readonly #withoutSocket = new WeakSet<http.IncomingMessage>()
+  /** The requests whose current attempt http-proxy has not reported yet. */
+  readonly #unreported = new WeakSet<http.IncomingMessage>()
   #isStopped = false
   /**
    * Before the proxy was first reached, a closed port may mean a wrong URL. Afterwards, it means a
@@ -61,10 +61,10 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
       toProxy: true,
       ignorePath: true,
     })
-    // `#prepare` handles the errors of a request, but http-proxy reports a request only once it has
-    // its socket.
+    // `#prepare` handles the errors of a request. But unless the request is for a WebSocket,
+    // http-proxy reports it only once it has its socket.
     this.#proxy.on('error', (error, req, to) => {
-      if (!this.#withoutSocket.delete(req) || req.socket.destroyed) return
+      if (!this.#unreported.delete(req) || req.socket.destroyed) return
       req.unpipe().resume()
       this.#fail(to, this.#describeOutage(reasonOf(error)))
     })
@@ -104,7 +104,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   ): Promise<void> {
     const agent = this.#agentOf(req.socket)
     const needsSocket = this.#isOwner && !hasIdleConnection(agent)
-    const socket = needsSocket ? await this.#connect(req.socket) : undefined
+    let socket = needsSocket ? await this.#connect(req.socket) : undefined
     if (!this.#isOwner) {
       socket?.destroy()
       refuse(to, 409, 'This run no longer owns its scope. Stop working on it.')
@@ -115,15 +115,18 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
         this.#fail(to, this.outage?.message ?? this.#describeOutage('no connection'))
       return
     }
-    // A pipelined request may have freed its connection meanwhile. The agent would reuse that
-    // connection, and ignore the new socket.
-    if (hasIdleConnection(agent)) socket?.destroy()
+    // A pipelined request may have freed its connection meanwhile. The agent prefers that
+    // connection, so the new socket would leak.
+    if (hasIdleConnection(agent)) {
+      socket?.destroy()
+      socket = undefined
+    }
     // http-proxy takes `ssl` as the base of its request options, with or without TLS.
     const options = { agent, ssl: { maxHeaderSize: MAX_HEADER_BYTES, socket } }
     // `copyHead` sets the headers. If http-proxy saw `Expect`, it would send them without a
     // `proxyReq` event.
     req.headers = head === undefined ? {} : { connection: 'Upgrade', upgrade: 'websocket' }
-    this.#withoutSocket.add(req)
+    this.#unreported.add(req)
     if (to instanceof http.ServerResponse) this.#proxy.web(req, to, options)
     else this.#proxy.ws(req, to, head, options)
   }
@@ -257,7 +260,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     to: http.ServerResponse | Duplex,
   ): void {
     const { socket } = req
-    this.#withoutSocket.delete(req)
+    this.#unreported.delete(req)
     copyHead(req, outgoing, this.#settings)
     for (const [name, value] of Object.entries(this.#ownership.headers))
       outgoing.setHeader(name, value)
