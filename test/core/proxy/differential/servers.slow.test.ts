@@ -283,16 +283,24 @@ describe('a server whose framing is ambiguous', () => {
     })
   }
 
-  for (const [name, text] of Object.entries({
-    'a bare LF': head(41, 'Content-Length: 0').replaceAll('\r\n', '\n'),
-    'a tab after chunked': head(41, 'Transfer-Encoding: chunked\t') + chunks,
-  })) {
-    test(`a request with ${name} is not forwarded`, async (t) => {
-      const api = await startUpstream(t)
-      const client = await connect(t, (await startProxy(t, api.url)).port)
-      client.send(text)
-      await until(() => client.ended || client.closed)
-      assert.deepEqual(api.seen, [])
-    })
+  /** Returns the response, and the bodies that the API has got. */
+  async function sendRaw(t: TestContext, text: string) {
+    const api = await startUpstream(t)
+    const client = await connect(t, (await startProxy(t, api.url)).port)
+    client.send(text)
+    await until(() => client.ended || client.closed)
+    return { response: client.received, bodies: api.seen.map(({ body }) => body) }
   }
+
+  test('a request with a bare LF is not forwarded', async (t) => {
+    const { bodies } = await sendRaw(t, head(41, 'Content-Length: 0').replaceAll('\r\n', '\n'))
+    assert.deepEqual(bodies, [])
+  })
+
+  // RFC 9110 allows that tab. Node 24.24 accepts it, and earlier versions do not.
+  test('a request with a tab after chunked is forwarded whole, or not at all', async (t) => {
+    const text = head(41, 'Connection: close', 'Transfer-Encoding: chunked\t') + chunks
+    const { response, bodies } = await sendRaw(t, text)
+    assert.deepEqual(bodies, response.startsWith('HTTP/1.1 200') ? ['ok'] : [])
+  })
 })
