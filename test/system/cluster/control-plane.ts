@@ -92,7 +92,8 @@ export async function startControlPlane(
   const [ca, cert, key] = await Promise.all(
     ['ca.crt', 'admin.crt', 'admin.key'].map((name) => readFile(file(name), 'utf8')),
   )
-  const agent = new https.Agent({ keepAlive: true })
+  // No keep-alive: the server closes idle connections, unnoticed while `provide` blocks this process.
+  const agent = new https.Agent()
   t.after(() => agent.destroy())
   const ask: ControlPlane['ask'] = (method, target, body, contentType = 'application/json') =>
     new Promise((resolve, reject) => {
