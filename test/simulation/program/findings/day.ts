@@ -207,6 +207,8 @@ async function retryAsFormerOwner(office: Office): Promise<void> {
 
 function deleteWhatIsGone(office: Office): Promise<unknown> {
   return office.runJob(async (owner) => {
+    // If this part comes twice in a row, most writes would otherwise fail.
+    for (let i = 0; i < 5; i++) await office.writeSurely(owner)
     for (const name of ['a', 'b', 'c'])
       await office.write(owner, { line: `DELETE ${SCOPE}/${name}`, answer: 404 })
   })
