@@ -339,7 +339,7 @@ test('a request that fails before it has a socket gets a 502, and the next one w
   const { port } = await startForwarder(t, upstream.url)
   const client = await connect(t, port)
   type OnSocket = (this: http.ClientRequest, socket: Socket, error?: Error) => void
-  const onSocket = Reflect.get(http.ClientRequest.prototype, 'onSocket') as OnSocket
+  const onSocket: OnSocket = Reflect.get(http.ClientRequest.prototype, 'onSocket')
   // Node 24.24 does this if a connection is closed just as it is reused.
   const hangUp: OnSocket = function (socket) {
     onSocket.call(this, socket, new Error('socket hang up'))
