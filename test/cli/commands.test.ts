@@ -216,10 +216,8 @@ test('a backup is whole, private and new, or it is not there', async (t) => {
 
   sent = copy.subarray(1000)
   assert.match((await run('backup', `${file}2`)).failure?.message ?? '', /aborted the transfer/)
-  assert.match(
-    (await run('backup', '/no/such/folder/x')).failure?.message ?? '',
-    /directory does not exist/,
-  )
+  for (const target of ['/no/such/folder/x', path.join(file, 'x')])
+    assert.match((await run('backup', target)).failure?.message ?? '', /directory does not exist/)
   assert.deepEqual((await readdir(data)).sort(), ['admin.sock', 'copy.db'])
 })
 

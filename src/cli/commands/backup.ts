@@ -46,7 +46,8 @@ export async function saveBackup(
     throw new CommandError(`no backup was written to ${file}: ${explain(error)}`)
   } finally {
     await handle?.close()
-    await rm(partial, { force: true })
+    // `rm` fails on a path that cannot be reached, which would hide the error above.
+    if (await isPresent(partial)) await rm(partial, { force: true })
   }
 }
 

@@ -204,9 +204,10 @@ export function draftOf(path: string): string {
 }
 
 export function removeDraft(draft: string): void {
-  // `force` does not cover a path that leads through a file.
-  if (!existsSync(`${dirname(draft)}/`)) return
-  for (const suffix of ['', ...AUXILIARY_SUFFIXES]) rmSync(draft + suffix, { force: true })
+  for (const suffix of ['', ...AUXILIARY_SUFFIXES]) {
+    // `rmSync` fails on a path that cannot be reached, which would hide the caller's error.
+    if (existsSync(draft + suffix)) rmSync(draft + suffix, { force: true })
+  }
 }
 
 /** The files that may lie beside the main file. */

@@ -28,7 +28,7 @@ import { dirname, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import Sqlite, { type Database } from 'better-sqlite3'
 import { formatDuration } from '../../base/duration.ts'
-import { codeOf, isMissing } from '../../base/errors.ts'
+import { codeOf, isMissing, messageOf } from '../../base/errors.ts'
 import { makeFolderSync } from '../../base/folder.ts'
 import { retain } from '../../base/sqlite-objects.ts'
 import { backUp } from './backup.ts'
@@ -133,7 +133,8 @@ function checkReadable(file: string): void {
     accessSync(file, constants.R_OK)
     if (statSync(file).isFile()) return
   } catch (error) {
-    if (!isMissing(error)) throw new StoreError(`this user may not read ${file}`)
+    if (codeOf(error) === 'EACCES') throw new StoreError(`this user may not read ${file}`)
+    if (!isMissing(error)) throw new StoreError(`${file} cannot be read (${messageOf(error)})`)
   }
   throw new StoreError(`there is no file ${file}; name a backup`)
 }

@@ -9,6 +9,7 @@ import {
   readFileSync,
   rmSync,
   statSync,
+  symlinkSync,
   truncateSync,
   writeFileSync,
 } from 'node:fs'
@@ -269,6 +270,17 @@ describe('nothing is restored, and nothing changes', () => {
     const { backup } = await makeBoth({ '/a': '2' }, {})
     for (const path of [join(backup, 'fence.db'), join(backup, 'deep', 'fence.db')])
       await assert.rejects(restoreNow(backup, path), /is a file, not a folder/)
+  })
+
+  test('a restore reports a store error if it cannot create its temporary file', async () => {
+    const { backup, path } = await makeBoth({ '/a': '2' }, {})
+    await assert.rejects(restoreNow(backup, join(dirname(path), 'x'.repeat(240))), StoreError)
+  })
+
+  test('a restore gives the real error if the path of the backup cannot be followed', async () => {
+    const loop = newPath()
+    symlinkSync(loop, loop)
+    await assert.rejects(restoreNow(loop, newPath()), /cannot be read \(ELOOP/)
   })
 
   test('a restore says that the backup is missing if its path leads through a file', async () => {
