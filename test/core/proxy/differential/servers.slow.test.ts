@@ -283,24 +283,35 @@ describe('a server whose framing is ambiguous', () => {
     })
   }
 
-  /** Returns the response, and the bodies that the API has got. */
+  /** Returns the response, and the bytes that the API has received. */
   async function sendRaw(t: TestContext, text: string) {
-    const api = await startUpstream(t)
-    const client = await connect(t, (await startProxy(t, api.url)).port)
+    let forwarded = ''
+    const { url } = await startRawUpstream(t, (socket) =>
+      socket.on('data', (data) => {
+        forwarded += data.toString('latin1')
+        if (parse(forwarded)?.rest !== undefined) socket.end(OK)
+      }),
+    )
+    const client = await connect(t, (await startProxy(t, url)).port)
     client.send(text)
     await until(() => client.ended || client.closed)
-    return { response: client.received, bodies: api.seen.map(({ body }) => body) }
+    return { response: client.received, forwarded }
   }
 
   test('a request with a bare LF is not forwarded', async (t) => {
-    const { bodies } = await sendRaw(t, head(41, 'Content-Length: 0').replaceAll('\r\n', '\n'))
-    assert.deepEqual(bodies, [])
+    const { forwarded } = await sendRaw(t, head(41, 'Content-Length: 0').replaceAll('\r\n', '\n'))
+    assert.equal(forwarded, '')
   })
 
   // RFC 9110 allows that tab. Node 24.24 accepts it, and earlier versions do not.
-  test('a request with a tab after chunked is forwarded whole, or not at all', async (t) => {
+  test('a request with a tab after chunked is forwarded without the tab, or not at all', async (t) => {
     const text = head(41, 'Connection: close', 'Transfer-Encoding: chunked\t') + chunks
-    const { response, bodies } = await sendRaw(t, text)
-    assert.deepEqual(bodies, response.startsWith('HTTP/1.1 200') ? ['ok'] : [])
+    const { response, forwarded } = await sendRaw(t, text)
+    if (response.startsWith('HTTP/1.1 200')) {
+      assert.match(forwarded, /\r\nTransfer-Encoding: chunked\r\n/)
+      assert.equal(parse(forwarded)?.message.body, 'ok')
+    } else {
+      assert.equal(forwarded, '')
+    }
   })
 })

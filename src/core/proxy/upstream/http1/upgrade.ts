@@ -19,7 +19,7 @@ export function createUpgrader(begun: (proxyReq: ClientRequest, req: IncomingMes
 /**
  * Calls `then` with a response other than 101, and with any error that `ResponseParser` has found
  * in it so far. This second parser is needed because Node accepts transfer codings that it does not
- * decode. Checking Node's parsed headers is not enough: a tab after "chunked" prevents decoding,
+ * decode. Checking Node's parsed headers is not enough: a tab after "chunked" can prevent decoding,
  * but Node trims that tab from the value.
  */
 export function onResponse(
