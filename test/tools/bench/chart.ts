@@ -14,10 +14,11 @@ const ROW = 26
 
 /** Draws what a write costs as a bar for each server. It has a background, because a page's theme can differ from the system's. */
 export function chart(results: readonly Result[], about: string): string {
-  // Results on the Node.js of this machine come first.
+  // Results on the image's Node.js come last.
+  const node = results.findLast((one) => one.server === SIDECAR)?.node ?? process.versions.node
   const costOf = (situation: string, name: string) =>
     median(
-      results.find((one) => one.situation === situation && one.server === name)?.figures.cpuUs,
+      results.findLast((one) => one.situation === situation && one.server === name)?.figures.cpuUs,
     ) ?? 0
   const longest = Math.max(
     ...GROUPS.flatMap(([situation]) => SERVERS.map((server) => costOf(situation, server))),
@@ -47,7 +48,7 @@ text { fill: #e6edf3 } .small { fill: #9198a1 } rect { fill: #59636e } .page { f
 }
 </style>
 <rect class="page" width="100%" height="100%" rx="6"/>
-<text class="title" x="16" y="24" style="font-size: 18px">CPU time for each write, on Node.js ${parseInt(process.versions.node)}</text>
+<text class="title" x="16" y="24" style="font-size: 18px">CPU time for each write, on Node.js ${parseInt(node)}</text>
 ${bars.join('\n')}
 <text class="small" x="16" y="${y + 1.4 * ROW}">${about.replace(/&/g, '&amp;').replace(/</g, '&lt;')}</text>
 </svg>
