@@ -1,5 +1,6 @@
-// The subset of etcd's API that the store uses, under etcd's own names and field numbers (etcd 3.4 and later:
-// api/etcdserverpb/rpc.proto, api/mvccpb/kv.proto). Messages of these services may have further fields.
+// The subset of etcd's API that the store uses, under etcd's own names and field numbers (etcd 3.4
+// and later: api/etcdserverpb/rpc.proto, api/mvccpb/kv.proto). Messages of these services may have
+// further fields.
 //
 // To generate etcd_pb.ts from it:
 //   protoc -I src/stores/etcd --plugin=node_modules/.bin/protoc-gen-es --es_out=src/stores/etcd \
