@@ -43,8 +43,8 @@ export function longestSettleMs({ afterEndMs, afterSendMs }: SettleRule): number
 
 /**
  * Whether a write took longer than newer owners are guaranteed to wait after an unknown outcome.
- * After a crash, they wait longer only if another route has a longer settle time. After a broken
- * connection, they do not.
+ * The wait after a crash can be longer, if another route has a longer settle time. This check
+ * ignores that, because only the write's own rule applies after a broken connection.
  */
 export function outlastsSettle(upstreamMs: number, rule: SettleRule): boolean {
   return upstreamMs > longestSettleMs(rule)

@@ -76,7 +76,7 @@ export async function addAdminCommands(program: Command, host: Host): Promise<vo
   })
 }
 
-/** Undefined if the output is not shown in a terminal. watch(1) sets COLUMNS. */
+/** Without a terminal, returns COLUMNS, which watch(1) sets, or else undefined. */
 function terminalWidth(): number | undefined {
   const columns = process.stdout.isTTY ? process.stdout.columns : Number(process.env['COLUMNS'])
   return columns > 0 ? columns : undefined

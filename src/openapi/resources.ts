@@ -31,8 +31,8 @@ export interface Resource {
   /** `collection` without the base path. */
   readonly prefix: readonly string[]
   /**
-   * The parameters of the id, with names that are valid in a pattern. One is an `int` or a `uuid`
-   * only if the operations agree on that (see `commonId`).
+   * The parameters of the id, with names that are valid in a pattern. A parameter has the type
+   * `int` or `uuid` only if the operations agree on that type (see `commonId`).
    */
   readonly id: readonly Variable[]
   /** Empty if the operations with this id only read. The API may still create such resources. */

@@ -17,8 +17,9 @@ export function environmentOf(
   const proxied = isHttpProxy
     ? [hostnameOf(url), host?.replace(/:\d+$/, '') ?? hostnameOf(url)]
     : []
-  // Adds the local URL's address to a `no_proxy` list. Such lists usually contain only 127.0.0.1,
-  // so requests to the local URL would otherwise go to the site's HTTP proxy.
+  // Adds the local URL's address to a `no_proxy` list, so that requests to it bypass the site's
+  // HTTP proxy. If `run` is itself the HTTP proxy, also removes the entries that may cover the
+  // fenced host.
   const exempt = (list = '') => {
     const entries = [...list.split(/[\s,]+/), hostnameOf(local)].filter(
       (entry) => entry !== '' && !proxied.some((name) => mayCover(entry, name)),

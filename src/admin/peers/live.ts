@@ -22,7 +22,8 @@ export interface Live extends Pick<
 export interface Search {
   /**
    * Which scopes to find.
-   * - `busy`: those with a waiting client, or with a settling or unanswered write.
+   * - `busy`: those with a waiting client or a settling write. Also those with a write older than
+   *   `LONG_MS`, if one of their writes may need attention.
    * - `waiting`: those with a waiting client.
    * - `held`: those with a lease.
    */
@@ -35,7 +36,7 @@ export interface Search {
   readonly limit: number
 }
 
-/** A write that takes longer appears in the overview. */
+/** Writes in flight make a scope `busy` only if one of them is older than this. */
 const LONG_MS = 5_000
 
 /**

@@ -61,7 +61,7 @@ export interface RouteChange {
   /** What the user must know before the change. */
   readonly caution?: string
   readonly why?: string | undefined
-  /** `all`: the new routes replace those that fence. */
+  /** Where the new routes go in the list. With `all`, they replace the routes that fence. */
   readonly place: 'start' | 'end' | 'all'
   readonly routes: readonly Suggestion[]
 }

@@ -27,7 +27,7 @@ export interface Layout {
   readonly lanes: readonly Lane[]
   /** Owners before the range, and those for whom there is no room. */
   readonly earlier: readonly Lane[]
-  /** How many lease requesters are not shown. */
+  /** How many lease requesters there are beyond `MOST_ASKING`. */
   readonly moreAsking: number
 }
 
@@ -96,7 +96,10 @@ function rangeOf(lanes: readonly Lane[], now: number, width: number): Range {
   return { from: begin, to: begin + length }
 }
 
-/** The times that a timeline should separate. Only the first and last of a series count. */
+/**
+ * The times that a timeline should separate. Of the refusals and of the unknown outcomes, only the
+ * first and the last count.
+ */
 function eventsOf({ tookOver, spans, dots }: Lane): number[] {
   const refused = timesOf(dots, 'refused')
   const unknown = timesOf(dots, 'unknown')

@@ -12,7 +12,7 @@ export const LEADER = 'master'
 /** The result's word for the refusal `evicted`. */
 export const EVICTED = 'buried'
 
-/** The keys of the argument, by their names in `Commit`. */
+/** Maps fields of `Commit` to their keys in the argument of the SQL function `commit`. */
 export const KEYS = {
   acknowledged: 'answered',
   metadata: 'tells',

@@ -15,7 +15,7 @@ const FLUSH_AGAIN_MS = 5
 /**
  * Copies an open store to a new file, in steps. `db` can be used between the steps. SQLite applies
  * those changes to the copy too, so the copy shows the store at the end of the backup. Rejects with
- * a `StoreError`, and then leaves no file behind.
+ * a `StoreError`, and then leaves no incomplete file behind.
  *
  * @param spareBytes the space that must stay free, capped at a quarter of the disk
  */

@@ -51,8 +51,8 @@ export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | u
 type Failing = ApiFailing | WritesRefused
 
 /**
- * Applies the rule for routes (writes.ts) to each declared name on a route that works. The findings
- * are warnings.
+ * Warns of each declared name whose writes fail on a route that works. Names are judged by the same
+ * rule as routes (writes.ts).
  */
 export function judgeFailingNames(evidence: Recorded): Finding[] {
   const listed = new Set(evidence.config.routes.flatMap(({ declare = [] }) => declare))
