@@ -22,7 +22,7 @@ import { lackingPrograms, startUpstream } from './servers.ts'
 import { sharedStores } from './shared/shared.ts'
 
 const USAGE = `npm run bench -- [--quick] [--only PART] [--save]
-  --quick      a first look, only on the Node.js of this machine; a full run takes over an hour
+  --quick      a first look, only on the Node.js of this machine; a full run takes about an hour
   --only PART  servers, declare, features, shared or prune
   --save       also write the main figures of ${SAVED_PARTS.join(', ')} to ${PAGE}
 `
