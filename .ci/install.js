@@ -10,6 +10,8 @@ import { runWithProgress } from './progress.js'
 const INSTALLED = 'node_modules/.package-lock.json'
 const SQLITE = 'node_modules/better-sqlite3'
 
+const retained = []
+
 /** Without `dev`, an installation may lack the development dependencies. Ends the process if a step fails. */
 export async function install({ dev }) {
   if (!matchesLockFile(dev)) {
@@ -100,9 +102,18 @@ function readPackages(file) {
 function canLoadSqlite() {
   try {
     const Database = createRequire(import.meta.url)('better-sqlite3')
-    new Database(':memory:').close()
+    retain(new Database(':memory:')).close()
     return true
   } catch {
     return false
   }
+}
+
+/**
+ * Keeps a database until the process ends, because some versions of Node abort when they free one.
+ * This script runs before the build, so it cannot use `src/base/sqlite-objects.ts`.
+ */
+function retain(db) {
+  retained.push(db)
+  return db
 }

@@ -49,6 +49,20 @@ describe('on a Node that aborts when it frees an object of SQLite', { skip }, ()
     for (const count of left) assert.ok(count < 300, `${count} of 1000 statements are left`)
   })
 
+  test('npm start and npm test do not abort after their check of SQLite', () => {
+    const script = `
+      import { setImmediate } from 'node:timers/promises'
+      import { install } from './.ci/install.js'
+      import { allocate } from './build/test/system/store/sqlite/garbage.js'
+      for (let round = 0; round < 20; round++) {
+        await install({ dev: false })
+        await setImmediate()
+        allocate()
+      }`
+    const { status, stderr } = run('--input-type=module', '--eval', script)
+    assert.equal(status, 0, stderr)
+  })
+
   test('the proxy starts after a kill, and its store can be backed up and restored', async (t) => {
     const { url } = await startUpstream(t)
     const folder = await temporaryFolder(t)

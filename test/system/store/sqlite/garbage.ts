@@ -15,12 +15,13 @@ export const GARBAGE = fileURLToPath(import.meta.url)
 const ROUNDS = 20
 
 /** Allocates in optimized code, from which V8 collects without a context. */
-function allocate(): void {
+export function allocate(): void {
   const filler: number[][] = []
   for (let i = 0; i < 5_000; i++) filler[i % 500] = new Array<number>(500)
 }
 
 async function makeGarbage(backup: string, isBare: boolean): Promise<number> {
+  // eslint-disable-next-line no-restricted-syntax -- The bare one must abort.
   const open = () => (isBare ? new Database(':memory:') : retain(new Database(':memory:')))
   const lasting = open()
   const made: WeakRef<object>[] = []
