@@ -172,34 +172,37 @@ describe('the packages', { timeout: 900_000 }, () => {
     for (const name of ['undici', 'preact', 'better-sqlite3']) assert.ok(names.includes(name), name)
   })
 
-  const skip = skipReason(whyNoDebianPackage())
-  test('the manual names the files that it installs', { skip }, () => {
-    const page = readFileSync('docs/start/install.md', 'utf8')
-    const names = [...page.matchAll(/install .*\.\/(\S+)`/g)].map(([, name = '']) => name)
-    const files = readdirSync(packages).map((name) => name.replace('_arm64.deb', '_amd64.deb'))
-    assert.equal(names.length, 3)
-    for (const name of names) assert.ok(files.includes(name), name)
+  // A suite of its own, so that an error from `skipReason` cancels no other test.
+  describe('with the Debian package', () => {
+    const skip = skipReason(whyNoDebianPackage())
+    test('the manual names the files that it installs', { skip }, () => {
+      const page = readFileSync('docs/start/install.md', 'utf8')
+      const names = [...page.matchAll(/install .*\.\/(\S+)`/g)].map(([, name = '']) => name)
+      const files = readdirSync(packages).map((name) => name.replace('_arm64.deb', '_amd64.deb'))
+      assert.equal(names.length, 3)
+      for (const name of names) assert.ok(files.includes(name), name)
+    })
+
+    test(
+      'the Debian package contains all that its program and its service need',
+      { skip },
+      async (t) => {
+        const root = await temporaryFolder(t)
+        const [file = ''] = readdirSync(packages).filter((name) => name.endsWith('.deb'))
+        execFileSync('dpkg-deb', ['--extract', path.join(packages, file), root])
+        const read = (name: string) => readFileSync(path.join(root, name), 'utf8')
+        const [, ...command] = /^exec (\S+) (\S+) "\$@"$/m.exec(read('usr/bin/fencing-proxy')) ?? []
+        await tryProgram(
+          t,
+          command.map((name) => path.join(root, name)),
+        )
+        assertLinksLead(path.join(root, 'usr/share/doc/fencing-proxy'))
+
+        const unit = readFileSync('deploy/systemd/fencing-proxy.service', 'utf8')
+        const [, program = '', config = ''] =
+          /^ExecStart=(\S+) serve --config (\S+) /m.exec(unit) ?? []
+        for (const name of [program, config]) assert.ok(existsSync(path.join(root, name)), name)
+      },
+    )
   })
-
-  test(
-    'the Debian package contains all that its program and its service need',
-    { skip },
-    async (t) => {
-      const root = await temporaryFolder(t)
-      const [file = ''] = readdirSync(packages).filter((name) => name.endsWith('.deb'))
-      execFileSync('dpkg-deb', ['--extract', path.join(packages, file), root])
-      const read = (name: string) => readFileSync(path.join(root, name), 'utf8')
-      const [, ...command] = /^exec (\S+) (\S+) "\$@"$/m.exec(read('usr/bin/fencing-proxy')) ?? []
-      await tryProgram(
-        t,
-        command.map((name) => path.join(root, name)),
-      )
-      assertLinksLead(path.join(root, 'usr/share/doc/fencing-proxy'))
-
-      const unit = readFileSync('deploy/systemd/fencing-proxy.service', 'utf8')
-      const [, program = '', config = ''] =
-        /^ExecStart=(\S+) serve --config (\S+) /m.exec(unit) ?? []
-      for (const name of [program, config]) assert.ok(existsSync(path.join(root, name)), name)
-    },
-  )
 })
