@@ -82,10 +82,10 @@ export class Evidence {
     const ofScope = this.ledger.entries.filter(({ scope }) => scope === entry.scope)
     const last = ofScope.findLastIndex((other) => isOwners(other) && other.route !== NONE)
     // A replica that has left has taken its records along, so the others cannot count those writes.
-    const earlier = ofScope
+    const stale = ofScope
       .slice(last + 1)
       .filter((other) => isStale(other) && this.ledger.running.includes(other.replica))
-      .indexOf(entry)
+    const earlier = stale.indexOf(entry)
     if (earlier === -1) return false
     if (entry.who === 'reset' && earlier >= MANY) return true
     if (entry.at - (ofScope[last]?.at ?? 0) > RETRYING_MS) return true
@@ -93,7 +93,9 @@ export class Evidence {
     const hasMetOwner = ofScope
       .slice(0, last + 1)
       .some((other) => other.who === 'former' && isStale(other))
-    return earlier >= RETRIES && !(entry.who === 'former' && hasMetOwner)
+    // Each route is judged by its own writes, even if two routes share a scope.
+    const retries = stale.filter(({ route }) => route === entry.route).indexOf(entry)
+    return retries >= RETRIES && !(entry.who === 'former' && hasMetOwner)
   }
 
   // Clearly good

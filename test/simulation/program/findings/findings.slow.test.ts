@@ -10,6 +10,11 @@ test('random sequences test every claim about the findings, and break none', asy
   assert.equal(code, 0, output)
 })
 
+test("a former owner's retries on one route do not count against another route of its scope", async () => {
+  const { code, output } = await simulateFindings('--seed', '9412176', '--steps', '0,1,3,4')
+  assert.equal(code, 0, output)
+})
+
 test('a healthy proxy stays calm through a day of ordinary work', async () => {
   const { code, output } = await simulateFindings('--day')
   assert.equal(code, 0, output)
