@@ -46,7 +46,7 @@ const BARE_DATABASE = {
 
 export default tseslint.config(
   { ignores: ['dist', 'build', 'node_modules', 'src/stores/etcd/etcd_pb.ts'] },
-  { rules: { 'no-restricted-syntax': ['error', SPREAD_LITERAL] } },
+  { rules: { 'no-restricted-syntax': ['error', SPREAD_LITERAL, BARE_DATABASE] } },
   {
     files: ['src/**/*.{ts,tsx}', 'test/**/*.ts', 'deploy/**/*.ts'],
     extends: [tseslint.configs.strictTypeChecked],
@@ -67,7 +67,6 @@ export default tseslint.config(
     rules: {
       'imports/direction': ['error', MAY_IMPORT],
       'imports/no-cycle': 'error',
-      'no-restricted-syntax': ['error', SPREAD_LITERAL, BARE_DATABASE],
     },
   },
   {

@@ -3,6 +3,7 @@ import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync 
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import type { Sender } from '../../../src/base/sender.ts'
 import type { NewEvent, History, HistoryQuery } from '../../../src/diagnostics/history/history.ts'
 import { HistoryFile } from '../../../src/diagnostics/history/file.ts'
@@ -154,7 +155,7 @@ test('after kill -9, everything is there but the last tenth of a second; only th
 async function untilOpen(file: string): Promise<Database.Database> {
   const hasTable = () => {
     if (!existsSync(file)) return false
-    const db = new Database(file, { readonly: true })
+    const db = retain(new Database(file, { readonly: true }))
     try {
       return db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'entries'").get() !== undefined
     } catch {
@@ -164,7 +165,7 @@ async function untilOpen(file: string): Promise<Database.Database> {
     }
   }
   await until(hasTable, 'the history is there')
-  return new Database(file, { readonly: true })
+  return retain(new Database(file, { readonly: true }))
 }
 
 test('what is new is written although many search', async (t) => {
@@ -184,7 +185,7 @@ test('what is new is written although many search', async (t) => {
   let isOver = false
   const ended = Promise.allSettled(searches).then(() => (isOver = true))
   history.note(write('/jobs/17'))
-  const reader = new Database(path.join(folder, 'history.db'), { readonly: true })
+  const reader = retain(new Database(path.join(folder, 'history.db'), { readonly: true }))
   t.after(() => reader.close())
   const written = reader.prepare("SELECT 1 FROM entries WHERE scope = '/jobs/17'")
   await until(() => written.get() !== undefined)
@@ -215,7 +216,7 @@ test('a file that is no history is moved aside, and the history is reset', async
   const file = path.join(folder, 'history.db')
   const spoil = [
     () => writeFileSync(file, 'not a database, but long enough to be taken for one'.repeat(100)),
-    () => new Database(file).exec('CREATE TABLE jobs (id)').close(),
+    () => retain(new Database(file)).exec('CREATE TABLE jobs (id)').close(),
   ]
   for (const make of spoil) {
     rmSync(file, { force: true })

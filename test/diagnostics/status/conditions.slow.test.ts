@@ -5,6 +5,7 @@ import { mkdir, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test } from 'node:test'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { watchPem } from '../../../src/http/net/certificate.ts'
 import type { Builders } from '../../../src/server/builders.ts'
 import { selfSigned } from '../../support/certificate.ts'
@@ -76,7 +77,7 @@ test('a history that cannot be written is reported until it can', async (t) => {
   const it = await stage(t)
   await it.send('PUT /jobs/17', 1)
   await expectConditions(it)
-  const other = new Database(path.join(it.data, 'history.db'))
+  const other = retain(new Database(path.join(it.data, 'history.db')))
   t.after(() => other.close())
   other.exec('BEGIN IMMEDIATE')
   await it.send('PUT /jobs/17', 2)

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { leased } from '../../core/lease/asks.ts'
 import { until } from '../../support/harness.ts'
 import { HOUR, JOBS, MINUTE, stage } from './stage.ts'
@@ -58,7 +59,7 @@ test('one nightly write is still listed after a flood with the same reason, and 
 test('history.db loses old paths while the proxy is idle, and keeps the totals for longer', async (t) => {
   const it = await stage(t, { ...OBSERVED, history: { keep: '1d' } })
   const stored = () => {
-    const db = new Database(`${it.data}/history.db`, { readonly: true })
+    const db = retain(new Database(`${it.data}/history.db`, { readonly: true }))
     const json = db.prepare<[], string>('SELECT json FROM records').pluck().get()
     db.close()
     return json ?? ''

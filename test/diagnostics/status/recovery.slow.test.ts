@@ -7,6 +7,7 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { COMPARED_SCOPES } from '../../../src/diagnostics/marks/low-marks.ts'
 import { command } from '../../cli/console.ts'
 import { CLI } from '../../support/built.ts'
@@ -179,7 +180,7 @@ test('a proxy that outlives history.keep still notices a rename after a crash', 
   it.pass(4 * 24 * HOUR)
   await it.send('PUT /jobs/17/state', 42)
   const file = path.join(it.data, 'history.db')
-  const db = new Database(file, { readonly: true })
+  const db = retain(new Database(file, { readonly: true }))
   t.after(() => db.close())
   const saved = db.prepare('SELECT 1 FROM records WHERE name = ? AND savedAt = ?')
   await until(() => saved.get('sqlite', Date.now()) !== undefined)

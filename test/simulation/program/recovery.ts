@@ -1,5 +1,6 @@
 /** `reset` and `store resume`, as their pages describe them. The workers go on meanwhile. */
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { joinToken } from '../../../src/base/token.ts'
 import { MemoryStore } from '../../core/store/memory.ts'
 import { reset } from '../../../src/stores/reset.ts'
@@ -124,5 +125,6 @@ async function resumeDisk(simulation: Simulation, disk: Disk, request: ResumeReq
       if (error !== INTERRUPTED) throw error
     },
   )
-  if (defect.afterResume !== undefined) new Database(disk.path).exec(defect.afterResume).close()
+  if (defect.afterResume !== undefined)
+    retain(new Database(disk.path)).exec(defect.afterResume).close()
 }

@@ -4,12 +4,13 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { backUp } from '../../../src/stores/sqlite/backup.ts'
 import { temporaryFolder } from '../../support/harness.ts'
 
 test('a backup whose sync fails before SQLite has begun to copy leaves no file', async (t) => {
   const folder = await temporaryFolder(t)
-  const db = new Database(':memory:').exec('CREATE TABLE run (complete)')
+  const db = retain(new Database(':memory:')).exec('CREATE TABLE run (complete)')
   t.after(() => db.close())
   const handle = await open(folder)
   await handle.close()

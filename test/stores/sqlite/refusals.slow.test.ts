@@ -15,6 +15,7 @@ import {
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { StoreError } from '../../../src/core/store/store.ts'
 import { storesApart } from '../apart.ts'
 import { storesHere } from '../file.ts'
@@ -64,7 +65,7 @@ async function makeKilledStore(path: string): Promise<void> {
 }
 
 function withDatabase(path: string, use: (db: Database.Database) => void): void {
-  const db = new Database(path)
+  const db = retain(new Database(path))
   use(db)
   db.close()
 }

@@ -16,6 +16,7 @@ import {
 import { dirname, join } from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { restore } from '../../../src/stores/sqlite/restore.ts'
 import { StoreError } from '../../../src/core/store/store.ts'
 import { formatToken } from '../../../src/base/token.ts'
@@ -107,7 +108,7 @@ describe('a restored store', () => {
       await store.raise('/leased', token('1'))
       await store.close(true)
       // For the next round.
-      const db = new Database(path)
+      const db = retain(new Database(path))
       db.exec("UPDATE marks SET number = 1 WHERE scope = '/leased'")
       db.close()
       const before = await open(aside)
@@ -230,7 +231,7 @@ describe('nothing is restored, and nothing changes', () => {
     const file = join(dirname(backup), 'other.db')
     const change = (sql: string) => {
       copyFileSync(backup, file)
-      const db = new Database(file)
+      const db = retain(new Database(file))
       db.exec(sql)
       db.close()
     }
@@ -291,7 +292,7 @@ describe('nothing is restored, and nothing changes', () => {
   test("a restore is refused, and changes nothing, if the store's path holds another program's database", async () => {
     const { backup } = await makeBoth({ '/a': '2' }, {})
     const path = newPath()
-    const db = new Database(path)
+    const db = retain(new Database(path))
     db.exec('CREATE TABLE t (x)')
     db.close()
     const before = contentOf(path)

@@ -4,6 +4,7 @@ import { syncBuiltinESMExports } from 'node:module'
 import { dirname, join } from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { formatToken } from '../../../src/base/token.ts'
 import { addressOf, maxSilenceMsOf } from '../../../src/core/store/metadata.ts'
 import { prune } from '../../../src/stores/prune.ts'
@@ -208,7 +209,7 @@ describe('the lowest generation survives', () => {
 test('a restore takes no generation from a damaged store whose issue floor contradicts it', async () => {
   const { path, backup } = await makeStore()
   await resume(path)
-  new Database(path).exec('UPDATE lowest_generation SET generation = 99').close()
+  retain(new Database(path)).exec('UPDATE lowest_generation SET generation = 99').close()
   fs.writeFileSync(path, fs.readFileSync(path).fill('x', 4096, 8192))
   await restore(backup, path, 0, ignore)
   assert.equal((await (await open(path)).store.maintenance.status()).floor, undefined)
@@ -257,7 +258,7 @@ describe('a resume that is killed after any step', () => {
         fs.copyFileSync(join(dirname(path), name), join(dirname(copy), name))
       states.set(key, copy)
     }
-    const memory = new Database(':memory:')
+    const memory = retain(new Database(':memory:'))
     const statements = Object.getPrototypeOf(memory.prepare('SELECT 1')) as object
     memory.close()
     const steps = [

@@ -14,6 +14,7 @@ import { dirname, join } from 'node:path'
 import { describe, test } from 'node:test'
 import type { Worker } from 'node:worker_threads'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { StoreError, type Commit } from '../../../src/core/store/store.ts'
 import { SqliteStore } from '../../../src/stores/sqlite/sqlite.ts'
 import { joinToken } from '../../../src/base/token.ts'
@@ -138,7 +139,7 @@ describe('an SQLite store over several runs', () => {
       )
       assert.deepEqual(await second.store.sealingKey(randomBytes(32)), key)
       await second.close(true)
-      const db = new Database(path)
+      const db = retain(new Database(path))
       assert.equal(db.pragma('user_version', { simple: true }), 6)
       db.close()
     })
@@ -160,7 +161,7 @@ describe('an SQLite store over several runs', () => {
   test('the upgrade of an SQLite store of schema 4 keeps the writes that earlier runs left in flight', async () => {
     const path = newPath()
     makeOldStore(path, 4, 1)
-    const db = new Database(path)
+    const db = retain(new Database(path))
     db.exec("INSERT INTO left_behind VALUES ('/a', 0, 40)")
     db.close()
     const store = await open(path, { about: 'now' })
@@ -417,7 +418,7 @@ describe('an SQLite store and its thread', () => {
 /** Makes a store like those of earlier versions, with two marks. The second was spent, and has a lease. */
 function makeOldStore(path: string, schema: (typeof OLD_SCHEMAS)[number], clean: 0 | 1): void {
   mkdirSync(dirname(path), { recursive: true })
-  const db = new Database(path)
+  const db = retain(new Database(path))
   if (schema >= 4) {
     db.exec(SCHEMA_4)
     if (schema === 5) db.exec(TO_SCHEMA_5)

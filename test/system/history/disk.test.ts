@@ -3,6 +3,7 @@ import { mkdirSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { after, afterEach, describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import type { NewEvent } from '../../../src/diagnostics/history/history.ts'
 import type { Token } from '../../../src/base/token.ts'
 import { createFaultyDisk, noFaultyDisk } from '../../support/faults/disk.ts'
@@ -15,7 +16,7 @@ const EVENTS = ['write', 'takeover', 'stale_write', 'superseded'] as const
 
 function scopesIn(file: string): unknown[] {
   try {
-    const db = new Database(file, { readonly: true })
+    const db = retain(new Database(file, { readonly: true }))
     const scopes = db.prepare('SELECT scope FROM entries').pluck().all()
     db.close()
     return scopes

@@ -2,6 +2,7 @@
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import type { PruneProgress } from '../../../src/stores/prune.ts'
 import { command, stop } from '../../cli/operator.ts'
 import { write } from '../../support/harness.ts'
@@ -79,7 +80,7 @@ async function measure(folder: string, upstreamPort: number, marks: number): Pro
 
 /** Each job's token is its number. */
 function addFinishedJobs(file: string, count: number): void {
-  const store = new Database(file)
+  const store = retain(new Database(file))
   store.exec(`
     WITH RECURSIVE job (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM job WHERE n < ${count})
     INSERT INTO marks (scope, generation, number, raised_at, presence, raised_by)

@@ -6,6 +6,7 @@ import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import Database from 'better-sqlite3'
 import { stringify } from 'yaml'
+import { retain } from '../../../src/base/sqlite-objects.ts'
 import { freePort } from '../../support/free-port.ts'
 import { request, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
@@ -98,7 +99,7 @@ export function startSidecar(
 
 /** Copies the mark of the first scope to others, until there are `marks`. */
 function multiplyMark(file: string, marks: number): void {
-  const store = new Database(file)
+  const store = retain(new Database(file))
   store.exec(`
     CREATE TEMP TABLE first AS SELECT * FROM marks;
     WITH RECURSIVE job (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM job WHERE n < ${marks - 1})

@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path'
 import { afterEach, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import Database from 'better-sqlite3'
+import { retain } from '../../../../src/base/sqlite-objects.ts'
 import { restore } from '../../../../src/stores/sqlite/restore.ts'
 import type { Token } from '../../../../src/base/token.ts'
 import { storesHere, type OpenFile } from '../../file.ts'
@@ -150,7 +151,7 @@ test('a damaged store in the volume root, or a wrong FENCING_VOLUME_ROOT, preven
 
 test("another program's database in the volume root is not merged or changed", async () => {
   const { former, path } = await volume()
-  new Database(former).exec('CREATE TABLE posts (id)').close()
+  retain(new Database(former)).exec('CREATE TABLE posts (id)').close()
   const before = readFileSync(former)
   assert.equal((await open(path)).created, true)
   assert.deepEqual(readFileSync(former), before)

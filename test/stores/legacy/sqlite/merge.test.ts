@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import Database from 'better-sqlite3'
+import { retain } from '../../../../src/base/sqlite-objects.ts'
 import { raisedByGrant } from '../../../../src/core/store/metadata.ts'
 import { raiseIssueFloor, readIssueFloor } from '../../../../src/stores/sqlite/maintenance.ts'
 import { mergeMarks } from '../../../../src/stores/sqlite/merge-marks.ts'
@@ -12,7 +13,7 @@ import { insert, rowsOf, valuesOf } from '../../sqlite/tables.ts'
 const GRANTED = { raised_by: raisedByGrant('worker') }
 
 function storeWith(...marks: string[]): Database.Database {
-  const db = new Database(':memory:')
+  const db = retain(new Database(':memory:'))
   db.exec(NEW_STORE)
   migrate(db)
   insert(db, 'marks', marks)

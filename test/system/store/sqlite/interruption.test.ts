@@ -9,6 +9,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } fro
 import path from 'node:path'
 import { after, describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
+import { retain } from '../../../../src/base/sqlite-objects.ts'
 import { SqliteStore } from '../../../../src/stores/sqlite/sqlite.ts'
 import { StoreError, type Store } from '../../../../src/core/store/store.ts'
 import { EXTERNAL, GRANTED, join } from '../../../stores/maintenance.ts'
@@ -89,7 +90,7 @@ function storeOf(release: '05c7c57' | '70fe8ff', change?: string): Scenario {
       for (const name of readdirSync(folder)) {
         if (!name.startsWith('fence.db')) rmSync(path.join(folder, name))
       }
-      if (change !== undefined) new Database(file).exec(change).close()
+      if (change !== undefined) retain(new Database(file)).exec(change).close()
     },
   }
 }
@@ -112,7 +113,9 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   'a restore of a store without its -wal': {
     command: 'restore',
     prepare(_, volume) {
-      new Database(path.join(volume, STORE)).exec('UPDATE run SET complete = 0').close()
+      retain(new Database(path.join(volume, STORE)))
+        .exec('UPDATE run SET complete = 0')
+        .close()
     },
     isLost: true,
   },
