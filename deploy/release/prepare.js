@@ -1,4 +1,12 @@
-/** npm's `prepare` script. It builds the program after `npm ci`, for `npm pack`, and for an install from git. */
+/**
+ * npm's `prepare` script. It builds the program after `npm ci`, for `npm pack`, and for an install
+ * from git.
+ *
+ * A global install from git starts a second npm, which unpacks into the same folder as the first.
+ * If they do that at the same time, the install can fail with ENOTEMPTY. So `package.json` lists
+ * one small package in `bundleDependencies`, which makes the first npm wait for the second before
+ * it unpacks any dependency.
+ */
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 

@@ -129,10 +129,10 @@ describe('the packages', { timeout: 900_000 }, () => {
           readFileSync('docs/start/install.md', 'utf8'),
         ) ?? assert.fail('the manual lacks the command')
       const args = [...flags.split(' '), '--prefix', prefix, '--prefer-offline', '--no-audit']
-      await promisify(execFile)('npm', [...args, `git+file://${process.cwd()}`], {
-        cwd: prefix,
-        env,
-      })
+      const url = `git+file://${process.cwd()}`
+      const { stderr } = await promisify(execFile)('npm', [...args, url], { cwd: prefix, env })
+      // npm prints this if two of its processes unpack into one folder. See `prepare.js`.
+      assert.doesNotMatch(stderr, /TAR_ENTRY_ERROR/)
       await tryProgram(t, [path.join(prefix, 'bin/fencing-proxy')])
       assertLinksLead(path.join(prefix, 'lib/node_modules/fencing-proxy'))
     },
