@@ -122,6 +122,7 @@ const SQLITE = [
   [6, '3107613'],
   [6, '72849e7'],
   [6, '1d4d0ba'],
+  [6, '49596c7'],
 ] as const
 
 for (const [version, commit] of SQLITE) {

@@ -63,6 +63,7 @@ describe('beside 0.3.0 and later releases', { skip: lackingHistory() }, async ()
     '0.4.0': await releasedCli('3107613'),
     '0.5.0': await releasedCli('72849e7'),
     '0.6.0': await releasedCli('1d4d0ba'),
+    '0.7.0': await releasedCli('49596c7'),
   }
 
   test('the releases report a failing name of this build, and do not blame its route', async (t) => {

@@ -16,6 +16,7 @@ export const programs = async () => ({
   '0.4.0': await releasedCli('3107613'),
   '0.5.0': await releasedCli('72849e7'),
   '0.6.0': await releasedCli('1d4d0ba'),
+  '0.7.0': await releasedCli('49596c7'),
   new: CLI,
 })
 
