@@ -9,6 +9,7 @@ import type { Config } from '../../config/config.ts'
 import { ListenError, takeInheritedSockets } from '../../http/net/sockets.ts'
 import { StartError } from '../../server/errors.ts'
 import { serve, type Running } from '../../server/serve.ts'
+import { warnOfUnusedStores } from '../../server/unused-store.ts'
 import { ConfigFile } from '../config-file.ts'
 import type { Host } from '../host.ts'
 import { invocationOf } from '../invocation.ts'
@@ -66,6 +67,7 @@ export async function runServe(
   hooks.reload = () => void file.reload(proxy)
   if (isReloadDue) hooks.reload()
   void file.watch(proxy)
+  if (config.store.type === 'sqlite') void warnOfUnusedStores(config.store.path, proxy.conditions)
   if (isatty(2)) void sayStart(host, config, proxy)
 
   const failure = await Promise.race([host.stopSignal, proxy.died])

@@ -1,0 +1,33 @@
+/**
+ * Finds an SQLite store that a change of the command line has left behind. Arguments to the image
+ * replace its `--data`, which moves the store from the volume's root to the directory `data`.
+ * Adding `--data` moves it back.
+ *
+ * Only `serve` may warn of this. Another command can have opened the wrong one of the two stores,
+ * and would then advise moving the right one away.
+ */
+import { stat } from 'node:fs/promises'
+import { basename, dirname, join, resolve } from 'node:path'
+import type { Conditions } from '../base/conditions.ts'
+import { DATA } from '../config/config.ts'
+import { STORE_FILE } from '../config/volume.ts'
+
+/** `path` is the store in use. Never rejects, but takes as long as the disk does. */
+export async function warnOfUnusedStores(path: string, conditions: Conditions): Promise<void> {
+  const folder = dirname(resolve(path))
+  const places = [join(folder, DATA), ...(basename(folder) === DATA ? [dirname(folder)] : [])]
+  for (const other of places.map((place) => join(place, STORE_FILE))) {
+    const identity = await identify(other)
+    if (identity === undefined || identity === (await identify(path))) continue
+    const message = `Another store, ${other}, is not used. If it has fenced this API, stale tokens can pass. Do not just switch to it: it lacks the newer marks. Follow "After a loss of marks" in the manual, move that file and its -wal away, and restart.`
+    conditions.raise('storeAtRisk', { event: 'store_warning' }, message, { subject: other })
+  }
+}
+
+/** Equal for all links to one file. Undefined if the file is missing, or cannot be reached. */
+function identify(path: string): Promise<string | undefined> {
+  return stat(path, { bigint: true }).then(
+    ({ dev, ino }) => `${dev}:${ino}`,
+    () => undefined,
+  )
+}
