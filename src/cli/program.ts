@@ -179,7 +179,7 @@ function withSettings(command: Command): Command {
     .option('--listen <host:port>', 'the data port, or unix:/path (default: 0.0.0.0:8080)')
     .option('--admin <host:port>', 'probes, metrics and web UI (default: 127.0.0.1:9901)')
     .option('--data <directory>', 'where the store and the history are kept (default: data)')
-    .option('--leases', 'grant leases with tokens, under /_fencing')
+    .option('--leases', 'grant leases with tokens, under /_fencing, and refuse all other tokens')
     .option(
       '--observe',
       'forward every write, even without a route; `status` shows what enforcing would refuse',

@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { formatAddress } from '../base/address.ts'
 import { formatDuration, MAX_DURATION_MS } from '../base/duration.ts'
+import { SAFE_SETTLE } from '../base/settle-advice.ts'
 import {
   address,
   addressOrIp,
@@ -36,7 +37,7 @@ import { legacy } from './legacy.ts'
 import { HEADER_NAME, parseScope } from './pattern.ts'
 import { hasOwnScope, optionalRoutes, routes, scopeOf, statuses } from './routes.ts'
 import { hasPossibleSecrets, maskSecrets } from './secrets.ts'
-import { DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
+import { DEFAULT_SETTLE_AFTER, DEFAULT_SETTLE_MS, longestWaitMs } from './settle.ts'
 import { SIDECAR_VARIABLE } from './shutdown-delay.ts'
 import { gather, type Sources } from './sources.ts'
 import { store } from './store.ts'
@@ -235,8 +236,7 @@ const ADVERTISED =
 /** Wildcard addresses: 0.0.0.0, :: and its longer forms. */
 const EVERY_ADDRESS = /^[0.:]+$/
 
-const SETTLE =
-  'must be given if replicas share the store: choose more than the longest time that the API works on one request, including the time in its queue'
+const SETTLE = `must be given if replicas share the store: set it ${SAFE_SETTLE}`
 
 /**
  * The next three schemas detect missing settings that a shared store requires, even if other
@@ -304,7 +304,7 @@ export const Settings = mapping({
   fence: mapping({
     takeoverTimeout: duration(0).optional(),
     settle: durationOrAuto().prefault('auto'),
-    settleAfter: statuses.default([202, 502, 504]),
+    settleAfter: statuses.default(DEFAULT_SETTLE_AFTER),
     maxWaiting: count(0).default(1024),
     buffer: buffer.optional(),
   }).prefault({}),

@@ -4,6 +4,11 @@ import { longestSettleMs, type SettleRule } from '../base/settle.ts'
 /** Where `settle` is not configured, newer owners wait at least this long after a write's end. */
 export const DEFAULT_SETTLE_MS = 5_000
 
+/** A gateway sends these while the API behind it may still work. */
+export const GATEWAY_ERRORS = [502, 504]
+
+export const DEFAULT_SETTLE_AFTER = [202, ...GATEWAY_ERRORS]
+
 /** The settings that decide the waits. A `Config` has all of them. */
 export interface WaitSettings {
   readonly upstream: { readonly responseTimeoutMs: number }

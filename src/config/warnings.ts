@@ -2,9 +2,10 @@
 import { dirname, resolve } from 'node:path'
 import type { Config } from './config.ts'
 import { formatDuration } from '../base/duration.ts'
+import { formatStatuses, KEEP_WAITS } from '../base/settle-advice.ts'
 import { legacyWarnings } from './legacy.ts'
 import { findPlaceholder, pathWarning, scopeWarning } from './placeholders.ts'
-import { longestWaitMs } from './settle.ts'
+import { DEFAULT_SETTLE_AFTER, GATEWAY_ERRORS, longestWaitMs } from './settle.ts'
 import { leasesDelayWarning, sidecarDelayWarning } from './shutdown-delay.ts'
 import { findUnexpanded, unexpandedPaths } from './unexpanded.ts'
 
@@ -12,7 +13,7 @@ const NO_CLIENTS =
   'clients is empty, so nobody may own a scope. Remove the setting to allow everybody.'
 
 export const OBSERVE =
-  '--observe is on, so nothing is fenced: every write is forwarded. "fencing-proxy status" shows what enforcing would refuse. To enforce, restart without the flag.'
+  '--observe is on, so nothing is fenced: every write is forwarded. "fencing-proxy status" shows what enforcing would refuse. To enforce, stop all writes, wait for the time that status prints, and then restart without the flag. Without that pause, an observed write can land after a fenced one.'
 
 /** Printed by `check`, and logged at each start and reload. */
 export function configWarnings(config: Config): string[] {
@@ -24,6 +25,7 @@ export function configWarnings(config: Config): string[] {
     ...foreignPlaceholders(config),
     ...misreadPaths(config),
     ...unknownQueryTypes(config),
+    ...missingStatuses(config),
     ...shortTakeoverTimeout(config),
     ...harmfulDelay(config),
     ...tinyBuffers(config),
@@ -36,7 +38,7 @@ export function configWarnings(config: Config): string[] {
 export function replacedRoutes({ routesReplacedBy }: Config): string[] {
   if (routesReplacedBy === undefined) return []
   return [
-    `${routesReplacedBy} replaces the routes of the file, so they have no effect. To use them, start the proxy without it. Otherwise remove them.`,
+    `${routesReplacedBy} replaces the routes of the file, so they and their waits have no effect. To use them, start the proxy without it, and if they name scopes differently, follow "Changing scope names" in the manual. Otherwise remove them, and move their waits to the setting fence. ${KEEP_WAITS}`,
   ]
 }
 
@@ -123,6 +125,17 @@ function tinyBuffers({ fence, routes }: Config): string[] {
       ? `${i === 0 ? 'fence' : `routes[${i - 1}]`}.buffer is only ${bytes} bytes, so nearly every upload streams. Add a unit, as in ${bytes}MB.`
       : [],
   )
+}
+
+/** A list without 202 alone is not reported, because the 202 of many APIs is final. */
+function missingStatuses({ fence, routes }: Config): string[] {
+  return [fence, ...routes].flatMap(({ settleAfter }, i) => {
+    if (settleAfter === undefined || GATEWAY_ERRORS.every((one) => settleAfter.includes(one)))
+      return []
+    const missing = DEFAULT_SETTLE_AFTER.filter((status) => !settleAfter.includes(status))
+    const whole = formatStatuses([...settleAfter, ...fence.settleAfter, ...missing])
+    return `${i === 0 ? 'fence' : `routes[${i - 1}]`}.settleAfter replaces the default list, and lacks ${missing.join(', ')}. Newer owners do not wait after such a response, although the API may still apply the write. To keep the defaults, write ${whole}.`
+  })
 }
 
 function shortTakeoverTimeout(config: Config): string[] {

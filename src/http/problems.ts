@@ -263,7 +263,7 @@ const PROBLEMS = {
     status: 404,
     title: 'The lease service is off',
     detail:
-      'Leases are off. Turn them on with "leases: {}" in the configuration, --leases or FENCING_PROXY_LEASES=true, or take tokens from another source.',
+      'Leases are off. Turn them on with "leases: {}" in the configuration, --leases or FENCING_PROXY_LEASES=true. The proxy then refuses all other tokens, so if workers have tokens from another source, use that source instead.',
   },
   'lease-request': {
     status: 400,

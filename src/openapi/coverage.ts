@@ -2,6 +2,7 @@
  * Tells what the routes do with each write of an API. It matches path templates, not example
  * values. Pure.
  */
+import { keepWaitsOf } from '../base/settle-advice.ts'
 import { READS, type Config } from '../config/config.ts'
 import { valuesOf } from '../config/pattern.ts'
 import { coversMethod, strictest, type Routes } from '../core/routing/route.ts'
@@ -138,7 +139,7 @@ function outcomeOn(
       continue
     }
     const falls = `"${value.replaceAll(ANYTHING, '{…}')}" falls into {${name.name}}`
-    const remedy = `Put a route for this operation before ${label}, with declare or the scope that it writes.`
+    const remedy = `Put a route for this operation before ${label}, with declare or the scope that it writes.${keepWaitsOf(config)}`
     // A regular expression cannot be tried without the parameter's value.
     const isDecidable = !value.includes(ANYTHING) || name.values?.example !== undefined
     const read = valueIn(shape, name, sample, span)

@@ -741,7 +741,7 @@ describe('a store that replicas share', () => {
     const error = errorOf(load({ ...NEEDED, store: { type: 'postgres' } }))
     assert.match(
       formatConfigError(error),
-      /^fence\.settle: .*longest time that the API works on one request.* \(missing\)$/,
+      /^fence\.settle: .*longest time that any write can take.* \(missing\)$/,
     )
     errorOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: 'soon' } }))
     configOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: '0s' } }))

@@ -3,6 +3,7 @@
  * it. Pure.
  */
 import { formatDuration } from '../../base/duration.ts'
+import { SAFE_SETTLE } from '../../base/settle-advice.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { beginsGeneration } from '../../base/token.ts'
 import { isOvertaken } from '../fence/admission.ts'
@@ -99,7 +100,7 @@ function describeWait({ rules }: Request, { kind }: ForwardedWrite): string {
     : 'nobody waits for it, because it is not fenced'
 }
 
-const TIMEOUT_REMEDY = 'raise upstream.responseTimeout, or set settle above the longest write'
+const TIMEOUT_REMEDY = `raise upstream.responseTimeout, or set settle ${SAFE_SETTLE}`
 
 const SPENT =
   'This route takes each token once, and this one is spent: find out whether the write was applied, and if not, send it with a new token.'

@@ -4,6 +4,7 @@
  */
 import type { Suggestion } from '../findings/finding.ts'
 import type { Launch, RoutesGiven } from '../views.ts'
+import { KEEP_WAITS } from '../../base/settle-advice.ts'
 import { quoted } from '../../base/shell.ts'
 import { readable } from '../words.ts'
 import type { Advice } from './advice.ts'
@@ -138,8 +139,9 @@ function editFile(change: RouteChange, file: string): Advice {
     place === 'all'
       ? `replace the routes in ${file} with this, but keep those with mode: pass before it, and restart the proxy`
       : `add this at the ${place} of routes in ${file}, and reload`
+  const keepWaits = place === 'all' ? ` ${KEEP_WAITS}` : ''
   return {
-    what: `${lead} ${edit}.${asJson} ${caution}`.trim(),
+    what: `${lead} ${edit}.${keepWaits}${asJson} ${caution}`.trim(),
     why,
     command: routes.map(({ route }) => `- ${route}`).join('\n'),
   }

@@ -61,6 +61,9 @@ export const KEEP_SCOPES =
 /** Follows every `run` command. A job that gets the API's own URL is not fenced. */
 export const KEEP_URL = 'Type {url} as it is: run fills it in.'
 
+/** Follows every advice to turn leases on. */
+export const ONLY_LEASES = 'With --leases, the proxy refuses all tokens that it has not issued.'
+
 const NEW_GENERATION =
   'begin a higher generation. First raise token.max if it is set. Then make all workers send 1.N instead of N (or 2.N instead of 1.N), but only for locks that they take from now on.'
 
@@ -147,7 +150,7 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
   ],
   'leases-off': () => [
     {
-      what: 'Restart the proxy with --leases, unless your workers have tokens from another lock service.',
+      what: `Restart the proxy with --leases, unless your workers have tokens from another lock service. ${ONLY_LEASES}`,
     },
   ],
   invalid_lease: ({ who, patterns, launch }) => [
@@ -313,7 +316,9 @@ function ifStill(who: string, verb: string): string {
 }
 
 function sendToken({ who, patterns, launch, leases }: RemedyValues): Advice {
-  const withoutLock = leases ? '' : ' If you have no lock service, start the proxy with --leases.'
+  const withoutLock = leases
+    ? ''
+    : ` If you have no lock service, start the proxy with --leases. ${ONLY_LEASES}`
   if (patterns === undefined || launch === undefined) {
     const how = leases
       ? 'start the job with fencing-proxy run, or make it acquire a lease'

@@ -16,7 +16,7 @@ import {
   runCommand,
   serveCommand,
 } from './commands.ts'
-import { KEEP_SCOPES, KEEP_URL, remedyFor } from './remedies.ts'
+import { KEEP_SCOPES, KEEP_URL, ONLY_LEASES, remedyFor } from './remedies.ts'
 
 /** The placeholder for the name of the user's lock. It is also a valid name. */
 const LOCK = 'my-lock'
@@ -91,15 +91,15 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
     const why = keepsNames ? 'The present scopes keep their names.' : undefined
     return adviseChange({ lead: withCondition(lead, routes), caution, why, place, routes }, launch)
   }
+  // Leases would refuse the tokens that workers have today.
+  const addsLeases = !overview.leases && finding.hasTokens !== true && !launch.hasRoutes
   const byPath = {
     lead: withCondition('Or, for the stricter scopes by path,', routes),
-    caution,
+    caution: addsLeases ? `${caution} ${ONLY_LEASES}` : caution,
     why: 'A job then holds such a scope in place of a name.',
     place,
     routes,
   } as const
-  // Leases would refuse the tokens that workers have today.
-  const addsLeases = !overview.leases && finding.hasTokens !== true && !launch.hasRoutes
   const next = addsLeases ? { ...launch, serve: [...launch.serve, '--leases'] } : launch
   const hasLeases = overview.leases || addsLeases
   const withToken = {
@@ -142,10 +142,11 @@ function offerDeclare(
     return adviseChange({ lead, caution: caution + keepGet, place: 'all', routes }, launch)
   }
   const replaces = launch.hasRoutes ? ' The flag replaces all routes.' : ''
+  const onlyLeases = addsLeases ? ` ${ONLY_LEASES}` : ''
   const shared = addsLeases ? ' With a shared store, --leases may need the setting advertise.' : ''
   return [
     {
-      what: `${lead} ${RESTART}. ${caution}${replaces}`,
+      what: `${lead} ${RESTART}. ${caution}${replaces}${onlyLeases}`,
       why: `Give --declare once for each name.${shared}`,
       command: serveCommand({ ...launch, observe }, { flag: '--declare', patterns: [LOCK] }),
     },

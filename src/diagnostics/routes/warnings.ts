@@ -1,5 +1,6 @@
 /** Warns of routes that are valid, but probably not what the user meant. Pure. */
 import { groupBy, groupsByKey } from '../../base/lists.ts'
+import { keepWaitsOf } from '../../base/settle-advice.ts'
 import { coversMethods, type Config } from '../../config/config.ts'
 import { configWarnings } from '../../config/warnings.ts'
 import { declaredWarnings } from './declared-warnings.ts'
@@ -28,7 +29,8 @@ export function hiddenRoutes({ all, index }: Routes): string[] {
     const earlier = index.matching(sampleOf(later.shape)).find(takesAll) ?? later
     if (earlier === later) return []
     const first = all.indexOf(earlier)
-    return `routes[${i}] ${later.label} never matches: routes[${first}] ${earlier.label} takes everything that it could. Put routes[${i}] before routes[${first}].`
+    const keepWaits = later.config.mode === 'pass' ? '' : keepWaitsOf(earlier.config)
+    return `routes[${i}] ${later.label} never matches: routes[${first}] ${earlier.label} takes everything that it could. Put routes[${i}] before routes[${first}].${keepWaits}`
   })
 }
 

@@ -29,7 +29,7 @@ const list = listOf(splitList)
  */
 export const duration = z.string().transform((text, context) => {
   const ms = parseDuration(text)
-  if (ms === undefined) context.addIssue('valid: a duration such as 30s')
+  if (ms === undefined) context.addIssue('valid: a duration such as 60s')
   return ms === undefined || /^[1-9]\d*(ms|s|m|h)$/.test(text) ? text : formatDuration(ms)
 })
 

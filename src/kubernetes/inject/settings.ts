@@ -2,6 +2,7 @@
 import * as z from 'zod'
 import { parseBoolean } from '../../base/boolean.ts'
 import { containsLogin } from '../../base/secrets.ts'
+import { SAFE_SETTLE } from '../../base/settle-advice.ts'
 import { cors, maxToken } from '../../config/access.ts'
 import { buffer } from '../../config/buffer.ts'
 import { nearest } from '../../config/errors.ts'
@@ -91,7 +92,7 @@ const WHY_NEEDED = {
   'store-name':
     'all Pods with the same name share one fence, so give each API its own, such as jobs-api',
   'store-secret': 'it names the Secret that says how to reach the store',
-  settle: 'choose more than the longest time that the API works on one request, such as 30s',
+  settle: `set it, for example to 60s, ${SAFE_SETTLE}`,
 }
 
 const Annotations = z

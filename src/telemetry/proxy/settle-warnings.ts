@@ -1,6 +1,7 @@
 import { formatDuration } from '../../base/duration.ts'
 import type { Log } from '../../base/log.ts'
 import { longestSettleMs, needsSettle, outlastsSettle, type SettleRule } from '../../base/settle.ts'
+import { formatStatuses, SAFE_SETTLE } from '../../base/settle-advice.ts'
 import type { History } from '../../diagnostics/history/history.ts'
 import type { Metrics } from '../metrics.ts'
 import type { Request } from '../../core/proxy/request.ts'
@@ -37,13 +38,17 @@ export class SettleWarnings {
   checkStatus(route: string, rule: SettleRule, status: number): void {
     if (!needsSettle(status, rule) || this.#loggedStatuses.has(`${status} ${route}`)) return
     this.#loggedStatuses.add(`${status} ${route}`)
+    const others = formatStatuses(rule.statuses.filter((other) => other !== status))
     const [settleMs, remedy] =
       status < 400
         ? [
             rule.afterEndMs,
-            `set settle to the longest time that its queue needs, or remove ${status} from settleAfter if the response is final`,
+            `set settle ${SAFE_SETTLE}. If every ${status} is final, set settleAfter to ${others} instead`,
           ]
-        : [longestSettleMs(rule), 'set settle above the longest write']
+        : [
+            longestSettleMs(rule),
+            `if a write can outlast responseTimeout, set settle ${SAFE_SETTLE}`,
+          ]
     this.#telemetry.log.warn(
       { event: 'settle_not_configured', route, settleMs },
       `the API responded ${status} and may still be working, but newer owners wait ${status < 400 ? 'only' : 'at most'} ${formatDuration(settleMs)}; ${remedy}`,
@@ -69,7 +74,7 @@ export class SettleWarnings {
     history.note({ event: 'settle_too_short', route, result })
     log.warn(
       { event: 'settle_too_short', route, durationMs, settleMs },
-      `a write ${result}: after a crash or a store outage, such a write can land after a newer owner's; set settle above the longest write, including its time in the API's queue`,
+      `a write ${result}: after a crash or a store outage, such a write can land after a newer owner's; set settle ${SAFE_SETTLE}`,
     )
   }
 }

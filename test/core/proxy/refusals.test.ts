@@ -217,7 +217,7 @@ test('if leases are off, a request for one is told so, and how to turn them on',
     await request(proxy.port, { method: 'POST', path: '/_fencing' }),
   ]) {
     assert.equal(response.status, 404)
-    assert.match(response.body, /Leases are off[^]*leases: \{\}/)
+    assert.match(response.body, /Leases are off[^]*leases: \{\}[^]*refuses all other tokens/)
   }
   // A path that only begins with the same letters belongs to the upstream.
   await request(proxy.port, { method: 'POST', path: '/_fencing-x', token: 1 })

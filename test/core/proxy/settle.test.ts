@@ -186,6 +186,13 @@ describe('without a configured settle', () => {
       proxy.events('settle_not_configured').map(({ route }) => route),
       [ROUTE.path, ROUTE.path],
     )
+    const [queued = '', failed = ''] = proxy
+      .events('settle_not_configured')
+      .map(({ msg }) => String(msg))
+    for (const advice of [queued, failed])
+      assert.match(advice, /any write can take.*also replaces the wait after a crash or a failure/)
+    assert.match(queued, /settleAfter to \[502, 504\]/)
+    assert.match(failed, /; if a write can outlast responseTimeout, set settle/)
   })
 })
 

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { routesOf } from '../../../src/cli/output/check.ts'
-import { nestedScopes, startWarnings } from '../../../src/diagnostics/routes/warnings.ts'
+import {
+  hiddenRoutes,
+  nestedScopes,
+  startWarnings,
+} from '../../../src/diagnostics/routes/warnings.ts'
 import { configured, load } from '../../core/routing/configured.ts'
 
 const PARENT = { path: '/projects/{id:int}/**' }
@@ -89,4 +93,11 @@ test('the documented ways to declare get no warning', () => {
   assert.equal(warningsOf([JOBS, GRAPHQL], '/jobs'), '')
   assert.equal(warningsOf([JOBS, { ...NAMES, path: '/admin/**' }], '/jobs'), '')
   assert.equal(warningsOf([JOBS, { ...NAMES, scope: '/' }], '/invoices'), '')
+})
+
+test('the advice to move a route before one with waits of its own says to keep them', () => {
+  const adviceFor = (waits: object) =>
+    hiddenRoutes(configured({ path: '/jobs/{job}/**', ...waits }, { path: '/jobs/import' })).join()
+  assert.match(adviceFor({ settle: '2m' }), /keep the longest time and all statuses/)
+  assert.match(adviceFor({}), /before routes\[0\]\.$/)
 })

@@ -46,13 +46,14 @@ describe('the sentence about GET', () => {
   })
 })
 
-test('advice that replaces the routes says to keep those that fence GET', async (t) => {
+test('advice that replaces the routes says to keep their waits, and those that fence GET', async (t) => {
   const undeploy = { path: '/jobs/{job:int}/undeploy', methods: ['GET'] }
   const it = await stage(t, { routes: [{ path: JOBS }, undeploy] })
   await it.send('POST /import', 42)
   const replacing = async () =>
     (await it.run('status --verbose')).text.match(/.*replace the routes in.*/g) ?? assert.fail()
   for (const step of await replacing()) assert.match(step, /keep each route that lists GET/)
+  for (const step of await replacing()) assert.match(step, /keep the longest time and all statuses/)
   await it.restart({})
   await it.send('POST /import', 42)
   for (const step of await replacing()) assert.doesNotMatch(step, /GET/)

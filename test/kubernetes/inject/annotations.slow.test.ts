@@ -116,7 +116,7 @@ describe('a wrong value is refused, and the message names the key, the value and
       'file/ca',
       /the name of a Secret with ca\.crt, or configmap\/ and that of a ConfigMap/,
     ],
-    ['settle', '30', /a duration such as 30s/],
+    ['settle', '30', /a duration such as 60s/],
     ['leases', 'some', /"true", "false"/],
     ['store-volume', 'Data', /the name of a volume/],
     ['store-claim', '_', /the name of a PersistentVolumeClaim/],
@@ -202,7 +202,7 @@ describe('annotations that contradict each other are refused', () => {
     [SHARED, /store-volume: "data": store is "etcd", which has no use for it; remove this/],
     [
       { ...without('store-volume'), store: 'etcd' },
-      /store-name: .* jobs-api; .*store-secret: .*; .*settle: .* such as 30s/,
+      /store-name: .* jobs-api; .*store-secret: .*; .*settle: .* 60s, above the longest time that any write/,
     ],
   ]
   for (const [annotations, reason] of cases) {

@@ -53,7 +53,10 @@ for (const { name, skip, start } of LOSING_SERVERS) {
       assert.equal(await verdict(next, '7'), 409)
       assert.equal(await verdict(next, '50'), 200)
       assert.match(output, /stop all proxies, and only then bring the right store back/)
-      assert.match(reason, /stop all replicas before the right one returns/)
+      assert.match(
+        reason,
+        /stop all replicas before the right one returns, and wait for as long as/,
+      )
     })
 
     test(`${name} needs a resume if its disk returns while a replica runs`, async (t) => {

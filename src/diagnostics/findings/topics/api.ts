@@ -11,8 +11,9 @@ import {
   outlastsSettle,
   type SettleRule,
 } from '../../../base/settle.ts'
+import { formatStatuses, SAFE_SETTLE } from '../../../base/settle-advice.ts'
 import type { Config, Route } from '../../../config/config.ts'
-import { settleRuleOf } from '../../../config/settle.ts'
+import { DEFAULT_SETTLE_AFTER, settleRuleOf } from '../../../config/settle.ts'
 import { unmatchedMode } from '../../../core/routing/modes.ts'
 import type { Resolution } from '../../../core/routing/route.ts'
 import { recentOf } from '../../records/recent.ts'
@@ -197,7 +198,7 @@ export function describeTimeLimit(finding: TimeLimit, _: Overview, now: number):
       advice: inSequence([
         { what: 'Check whether the API hangs, and read its log.' },
         {
-          what: `If writes can take this long, set upstream.responseTimeout or ${settle} higher than the longest write takes.`,
+          what: `If writes can take this long, raise upstream.responseTimeout above the longest write. Or set ${settle} ${SAFE_SETTLE}.`,
         },
       ]),
     }
@@ -213,7 +214,7 @@ export function describeTimeLimit(finding: TimeLimit, _: Overview, now: number):
     detail: `After a crash, a store outage or a responseTimeout, such a write can land after a newer owner's. ${ends}`,
     advice: [
       {
-        what: `Set ${settle} above the longest write, which is at least ${took}. Include its time in the API's queue. If the request only reads, as a subscription does, give it a route with mode: pass instead.`,
+        what: `Set ${settle} ${SAFE_SETTLE}. The longest write takes at least ${took}. If the request only reads, as a subscription does, give it a route with mode: pass instead.`,
       },
     ],
   }
@@ -224,15 +225,16 @@ export function describeUnfinished(
   _: Overview,
   now: number,
 ): Described {
+  const others = formatStatuses(DEFAULT_SETTLE_AFTER.filter((other) => other !== status))
   const remedy =
     status < 400
       ? {
-          what: 'Set settle to the longest time that its queue needs.',
-          why: `If the ${status} is final, remove it from settleAfter instead.`,
+          what: `Set settle ${SAFE_SETTLE}.`,
+          why: `If every ${status} is final, remove only that status from settleAfter instead. If you have not set that list, write ${others}.`,
         }
       : {
-          what: "Set settle above the longest write, or raise the gateway's timeout.",
-          why: 'Until then, newer owners wait for as long as upstream.responseTimeout.',
+          what: `If a write can outlast responseTimeout, set settle ${SAFE_SETTLE}.`,
+          why: "Without settle, newer owners wait for as long as upstream.responseTimeout. If the status comes from a gateway's timeout, also raise that.",
         }
   return {
     title: `The API may keep working after a ${status}.`,
