@@ -136,13 +136,15 @@ fence:
   # onTakeover: finish) + the longest settle + store.sessionTtl + 5s, and at least 30s.
   takeoverTimeout: 70s
 
-  # How long newer owners wait after a write that the API may still be working on. Choose more than the
-  # longest time that the API needs for a write, including the time in its queue. Replicas that share
-  # a store need a duration. With auto, the wait is 5s, and after an unknown outcome, a 502, a 504 or a crash
+  # How long newer owners wait after a write that the API may still be working on. Set it above the
+  # longest time that any write can take, including its queue. A duration also replaces the wait after a
+  # crash or a failure. Replicas that share a store need one.
+  # With auto, the wait is 5s, and after an unknown outcome, a 502, a 504 or a crash
   # also lasts until upstream.responseTimeout has passed since the request was sent.
   settle: auto
 
-  # After a response with one of these statuses, the API may still be working. [] for none.
+  # After a response with one of these statuses, the API may still be working. A list replaces this one, so
+  # keep 502 and 504: after a status that is not listed, newer owners do not wait.
   settleAfter: [202, 502, 504]
 
   # How many writes of one scope may wait at the same time. The next one gets a 503.
@@ -211,9 +213,10 @@ routes:
     # pass: forward everything unfenced. For example, for a POST that only reads.
     mode: enforce
 
-    # Override fence.settle and fence.settleAfter. After a crash, the longest settle of any route counts.
-    # settle: 30s
-    # settleAfter: [200, 202]
+    # These replace fence.settle and the whole list of fence.settleAfter. After a crash, the longest settle of
+    # any route counts. --declare and --scope discard the routes, and these settings with them.
+    # settle: 2m
+    # settleAfter: [200, 202, 502, 504]
 
     # What a takeover does to an older upload. abort ends it at once. finish gives it
     # upstream.responseTimeout to complete, while the new owner waits. WebSockets are always closed.

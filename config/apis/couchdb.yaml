@@ -1,7 +1,7 @@
 # CouchDB's API. See docs/routes/apis/couchdb.md.
 upstream:
   url: http://127.0.0.1:5984
-leases: {}
+leases: {} # The proxy issues the tokens, and refuses all others.
 routes:
   # These change no document.
   - { path: /_session, mode: pass }

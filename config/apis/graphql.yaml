@@ -1,7 +1,7 @@
 # A GraphQL endpoint. See docs/routes/apis/graphql.md.
 upstream:
   url: http://127.0.0.1:4000
-leases: {}
+leases: {} # The proxy issues the tokens, and refuses all others.
 routes:
   - path: /graphql
     # Some servers also run mutations that arrive as GET.

@@ -1,7 +1,7 @@
 # InfluxDB 1.x. Each database has one owner. See docs/routes/apis/influxdb.md.
 upstream:
   url: http://127.0.0.1:8086
-leases: {}
+leases: {} # The proxy issues the tokens, and refuses all others.
 routes:
   - path: /write
     scope: /databases/{query.db}

@@ -1,9 +1,10 @@
 # Meilisearch. Each index has one owner. See docs/routes/apis/meilisearch.md.
 upstream:
   url: http://127.0.0.1:7700
-leases: {}
+leases: {} # The proxy issues the tokens, and refuses all others.
 fence:
-  # Meilisearch responds 202 and writes later. Set this above your longest task, from enqueuedAt to finishedAt.
+  # Meilisearch responds 202 and writes later. Set this above the longest time that any write can take, including
+  # its queue: from enqueuedAt to finishedAt. It also replaces the wait after a crash or a failure.
   settle: 30s
 routes:
   # These only read.

@@ -1,7 +1,7 @@
 # An S3 server, addressed in path style: /bucket/key. See docs/routes/apis/s3.md.
 upstream:
   url: http://127.0.0.1:8333
-leases: {}
+leases: {} # The proxy issues the tokens, and refuses all others.
 fence:
   # If a worker dies while it uploads an object or a part up to this size, the next owner need not wait.
   buffer: 128MB

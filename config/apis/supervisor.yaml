@@ -1,7 +1,7 @@
 # Supervisor's XML-RPC interface. See docs/routes/apis/xml-rpc.md.
 upstream:
   url: http://127.0.0.1:9001
-leases: {}
+leases: {} # The proxy issues the tokens, and refuses all others.
 routes:
   # These follow a log without end. As writes, they would delay a takeover.
   - { path: /logtail/**, methods: [GET], mode: pass }

@@ -2,6 +2,7 @@
 #   docker compose up --build --wait
 #   curl -X PUT -H 'Fencing-Token: 42' http://127.0.0.1:8080/jobs/17 -d done
 #   docker compose exec fence fencing-proxy scopes
+# The token 42 is invented, and its mark stays on the volume. Do not send it to a fence that is in use.
 name: fenced-api
 
 services:
@@ -19,6 +20,8 @@ services:
     build: ../..
     image: fencing-proxy:0.7.0
     depends_on: [api]
+    # A `command` replaces the image's, which is: serve --data /var/lib/fencing-proxy. Begin yours with that, or the
+    # store moves and loses its marks. If you already pass arguments without --data, do not add it.
     environment:
       FENCING_PROXY_UPSTREAM_URL: http://api:9000
       FENCING_PROXY_SCOPE: /jobs/{job:int}/**

@@ -43,8 +43,9 @@ spec:
             - { name: FENCING_PROXY_STORE_TYPE, value: postgres }
             - { name: FENCING_PROXY_STORE_SCHEMA, value: jobs_api }
             - { name: FENCING_PROXY_STORE_SECRET, value: /run/store }
-            # More than the longest time that the API works on one request.
-            - { name: FENCING_PROXY_FENCE_SETTLE, value: 30s }
+            # Above the longest time that any write can take, including its queue. It is also the wait after a crash or a
+            # failure. docs/deploy/replicas.md#choosing-settle-for-replicas has the price of 60s.
+            - { name: FENCING_PROXY_FENCE_SETTLE, value: 60s }
             # Where the other replicas reach this one.
             - name: FENCING_PROXY_ADVERTISE
               valueFrom: { fieldRef: { fieldPath: status.podIP } }

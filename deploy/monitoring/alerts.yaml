@@ -137,7 +137,8 @@ groups:
           summary: A write at {{ $labels.instance }} has outlasted upstream.responseTimeout on a route without settle
           description: >-
             The API may have applied it after a newer owner's write. "fencing-proxy status" names the write. Raise
-            upstream.responseTimeout, or set settle above the longest write, and reload.
+            upstream.responseTimeout, and reload. Or set settle above the longest time that any write can take,
+            including its queue. It also replaces the wait after a crash or a failure.
 
       # One in a thousand is more than deployments of the API and broken connections cause. If every write fails,
       # FencingProxyNeedsAction fires instead.
@@ -169,8 +170,8 @@ groups:
           summary: Writes{{ with $labels.route }} to {{ . }}{{ end }} at {{ $labels.instance }} take longer than settle
           description: >-
             After a crash or a store outage, such a write can land after a newer owner's. "fencing-proxy status"
-            names the slowest. Set settle above the longest write, including its time in the
-            API's queue, and reload.
+            names the slowest. Set settle above the longest time that any write can take, including its queue, and
+            reload. It also replaces the wait after a crash or a failure.
 
       # Replicas are added up, because the old owner and the new one may use different ones. Those that got
       # stale writes fire, unless a finding explains these and so fires FencingProxyNeedsAction.

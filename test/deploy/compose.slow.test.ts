@@ -26,7 +26,7 @@ test("the Compose sample keeps the marks on the image's volume, and publishes on
 test("the Compose sample and the manual's docker run allow a stop all of shutdownTimeout", () => {
   const loaded = loadConfig({ file: 'config/minimal.yaml', env: {}, flags: {} })
   assert.ok(loaded.ok)
-  const page = readFileSync('docs/start/install.md', 'utf8')
+  const page = readFileSync('docs/deploy/service.md', 'utf8')
   const seconds = {
     compose: /^(\d+)s$/.exec(services.fence.stop_grace_period ?? '')?.[1],
     run: /^docker run .*--stop-timeout (\d+) /m.exec(page)?.[1],

@@ -34,10 +34,10 @@ declare: []
 # Forwards every write, and records what it would refuse. It needs no routes.
 observe: false
 
-# Whether the gateway grants leases itself, under /_fencing.
+# Whether the gateway grants leases itself, under /_fencing. It then refuses all other tokens.
 leases: false
 
-# Other settings, as in config/full.yaml, such as {fence: {settle: 10s}}.
+# Other settings, as in config/full.yaml, such as {log: {level: debug}}.
 config: {}
 
 # Secrets with the keys of config.clients, such as [worker-keys]. Each entry of a Secret becomes a file in
