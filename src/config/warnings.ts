@@ -38,7 +38,7 @@ export function configWarnings(config: Config): string[] {
 export function replacedRoutes({ routesReplacedBy }: Config): string[] {
   if (routesReplacedBy === undefined) return []
   return [
-    `${routesReplacedBy} replaces the routes of the file, so they and their waits have no effect. To use them, start the proxy without it, and if they name scopes differently, follow "Changing scope names" in the manual. Otherwise remove them, and move their waits to the setting fence. ${KEEP_WAITS}`,
+    `${routesReplacedBy} replaces the routes of the file, so they and their waits have no effect. To use them, start the proxy without it, and if they name scopes differently, follow "Changing scope names" in the manual. Otherwise remove them. ${KEEP_WAITS} What you keep goes under fence.`,
   ]
 }
 

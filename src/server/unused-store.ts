@@ -19,7 +19,7 @@ export async function warnOfUnusedStores(path: string, conditions: Conditions): 
   for (const other of places.map((place) => join(place, STORE_FILE))) {
     const identity = await identify(other)
     if (identity === undefined || identity === (await identify(path))) continue
-    const message = `Another store, ${other}, is not used. If it has fenced this API, stale tokens can pass. Do not just switch to it: it lacks the newer marks. Follow "After a loss of marks" in the manual, move that file and its -wal away, and restart.`
+    const message = `Another store, ${other}, is not used. If it has fenced this API, stale tokens can pass. Do not just switch to it: it lacks the newer marks. Follow "After a loss of marks" in the manual, move that file and its -wal away, and restart. The store to resume is ${resolve(path)}. If a second proxy uses the other one, do not move it.`
     conditions.raise('storeAtRisk', { event: 'store_warning' }, message, { subject: other })
   }
 }

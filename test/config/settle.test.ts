@@ -54,7 +54,10 @@ test('a final 202 and a short settle get no warning', async (t) => {
 
 test("the advice to remove a file's routes says to keep their waits", async (t) => {
   const [warning = ''] = await warningsOf(t, {}, { declare: ['a'] })
-  assert.match(warning, /remove them.*keep the longest time and all statuses/)
+  assert.match(
+    warning,
+    /remove them\. If these routes lengthen .*, keep the longest time and all statuses/,
+  )
 })
 
 test('the warning of --observe names the pause before enforcing', async (t) => {

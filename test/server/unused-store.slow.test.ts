@@ -19,7 +19,7 @@ async function volume(t: TestContext) {
       startProgram(t, url, {
         folder,
         command: ['env', '-C', folder, process.execPath, CLI],
-        settings: { store: {}, data, fence: { settle: '100ms' } },
+        settings: { store: {}, data, fence: { settle: '5s' } },
       }),
     async run(...args: string[]) {
       const line = [CLI, ...args, '--config', 'config.json']
@@ -47,6 +47,7 @@ for (const [before, after] of [
     const status = await run('status')
     assert.ok(status.includes(`Another store, ${unused}, is not used.`), status)
     assert.match(status, /Do not just switch to it.*"After a loss of marks".*-wal away/)
+    assert.ok(status.includes(`The store to resume is ${path.join(folder, after, 'fence.db')}.`))
     assert.doesNotMatch(status, /All is well/)
 
     await stop(moved)

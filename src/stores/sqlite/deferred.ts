@@ -30,7 +30,7 @@ const SILENT = 'the disk of the store does not respond; check the disk and the k
  * whole data directory.
  */
 export const IS_NEW =
-  'created a new store, as expected at a first start. If this is not the first, check the path and its volume, because a new store accepts stale tokens. Before you go back to the right store, see "The wrong store" in the manual'
+  'created a new store, as expected at a first start. If this is not the first, check the path and its volume, because a new store accepts stale tokens. Before you change to another store, see "The wrong store" in the manual'
 
 interface Opened extends EmbeddedStore {
   readonly created: boolean

@@ -127,6 +127,16 @@ test('the first remedy for a timeout is to check the API', async (t) => {
   await it.send('PUT /jobs/17/hang', 42)
   assert.match(
     (await it.run('status')).text,
-    /What to do\n {2}- Check whether the API hangs.*\n {2}- If .* set upstream\.responseTimeout/,
+    /What to do\n {2}- Check whether the API hangs.*\n {2}- If .* raise upstream\.responseTimeout/,
   )
+})
+
+test('with routes from a flag, the remedy for a timeout names fence.settle', async (t) => {
+  const it = await stage(
+    t,
+    { upstream: { responseTimeout: '1s' }, routes: undefined },
+    { scope: [JOBS] },
+  )
+  await it.send('PUT /jobs/17/hang', 42)
+  assert.match((await it.run('status')).text, /Or set fence\.settle above/)
 })

@@ -85,7 +85,7 @@ test('a 202 or a 504 on a route without settle is a note', async (t) => {
   await it.send('PUT /jobs/17/status202', 1)
   await it.expect('note settle_not_configured', 'note settle_not_configured')
   assert.equal((await it.run('status')).code, 0)
-  await it.reload({ fence: { settleAfter: [504] } })
+  await it.reload({ fence: { settleAfter: [502, 504] } })
   await it.expect('note settle_not_configured')
   await it.reload({ routes: [{ path: JOBS, settle: '1m' }] })
   await it.expect()

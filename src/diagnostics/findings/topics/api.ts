@@ -184,11 +184,17 @@ function recordedRoute({ routes }: Config, { route, isPass }: RouteRecord): Rout
   return isPass ? undefined : routes.find(({ path, mode }) => path === route && mode !== 'pass')
 }
 
-export function describeTimeLimit(finding: TimeLimit, _: Overview, now: number): Described {
+export function describeTimeLimit(
+  finding: TimeLimit,
+  { launch }: Overview,
+  now: number,
+): Described {
   const { kind, route, example, at, durationMs, limitMs } = finding
   const write = `${nameRequest(example)} from ${nameWriter(example)}`
   const limit = formatDuration(limitMs)
-  const settle = route.startsWith('/') ? `the settle of ${nameRoute(route)}` : 'settle'
+  // A route that comes from a flag or a variable cannot have settings.
+  const isInFile = route.startsWith('/') && launch?.given === undefined
+  const settle = isInFile ? `the settle of ${nameRoute(route)}` : 'fence.settle'
   const ends = 'This finding ends when the limit is higher, or 26 hours after the last such write.'
   if (kind === 'response_timeout') {
     return {
