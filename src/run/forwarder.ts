@@ -202,10 +202,10 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
         response.statusMessage,
         responseHeaders(response, req, this.#settings),
       )
-      // The first event of a stream may come much later.
-      if (response.headers['content-length'] === undefined) flushHead(res)
       copyTrailers(response, res)
       response.pipe(res)
+      // After `pipe`, so that a body that has already arrived is sent together with the head.
+      passHead(response, res)
       response.once('end', () => outgoing.writableEnded || outgoing.destroy())
     })
   }
@@ -296,6 +296,27 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     this.#agents.delete(req.socket)
     this.emit('overtaken', loss)
   }
+}
+
+/**
+ * Sends the head without waiting for the body, which may come much later, or never. If a reused
+ * connection is reset before the head, curl and Java send the request again.
+ *
+ * A possible refusal is held until its body begins or breaks off. `Outcomes` needs that body, and
+ * `curl -f` would exit at the head, before the run knows of a loss.
+ */
+function passHead(response: http.IncomingMessage, res: http.ServerResponse): void {
+  const { statusCode: status = 0, headers } = response
+  const mayBeRefusal = status >= 400 && (headers['fencing-result'] ?? 'accepted') !== 'accepted'
+  if (!mayBeRefusal || headers['content-length'] === undefined) {
+    flushHead(res)
+    return
+  }
+  response.prependOnceListener('error', () => {
+    flushHead(res)
+    // Node would write the head in the next tick, which is after the reset.
+    res.socket?.uncork()
+  })
 }
 
 /**

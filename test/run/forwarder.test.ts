@@ -176,6 +176,57 @@ test('a response that breaks off resets the connection of its client', async (t)
   await until(() => client.reset, 'the client is reset', 5_000)
 })
 
+// Many clients repeat a request if a reused connection is reset before any byte of the response.
+describe('a response that breaks off before its body still delivers its head', () => {
+  for (const [status, result] of [
+    [200, 'accepted'],
+    [500, 'accepted'],
+    [502, 'unknown'],
+    [409, 'stale'],
+  ] as const) {
+    test(`${status} ${result}`, async (t) => {
+      const proxy = await startUpstream(t, ({ res }) => {
+        res.writeHead(status, { 'Content-Length': 4, 'Fencing-Result': result }).flushHeaders()
+        res.socket?.end()
+      })
+      const client = await connect(t, (await startForwarder(t, proxy.url)).port)
+      client.send(head(41, 'Content-Length: 0'))
+      await until(() => client.reset, 'the client is reset', 5_000)
+      assert.match(client.received, new RegExp(`^HTTP/1.1 ${status} [^]*Content-Length: 4\r\n`))
+    })
+  }
+})
+
+test("the head of the API's response does not wait for its body", async (t) => {
+  const proxy = await startUpstream(t, ({ res }) => {
+    res.writeHead(500, { 'Content-Length': 4, 'Fencing-Result': 'accepted' }).flushHeaders()
+  })
+  const client = await connect(t, (await startForwarder(t, proxy.url)).port)
+  client.send(head(41, 'Content-Length: 0'))
+  await until(() => client.received.startsWith('HTTP/1.1 500'), 'the head arrives', 5_000)
+})
+
+// `curl -f` exits as soon as it has the head, and the run would end with curl's exit code.
+test('the head of a refusal waits for its body, which shows whether the scope is lost', async (t) => {
+  const body = '{"type":"urn:fencing-proxy:problem:stale"}'
+  const proxy = await startUpstream(t, ({ res, method }) => {
+    if (method === 'GET') return void res.end()
+    const headers = { ...PROBLEM, 'Fencing-Result': 'stale', 'X-Request-Id': 'a' }
+    res.writeHead(409, { ...headers, 'Content-Length': body.length }).flushHeaders()
+  })
+  const { forwarder, port } = await startForwarder(t, proxy.url)
+  const client = await connect(t, port)
+  const overtaken = once(forwarder, 'overtaken')
+  client.send(head(41, 'Content-Length: 0'))
+  await until(() => proxy.seen[0]?.res.headersSent === true)
+  // This response arrives after a head that was passed on.
+  await request(port, {})
+  assert.equal(client.received, '')
+  proxy.seen[0]?.res.end(body)
+  await overtaken
+  await until(() => client.received.endsWith(body))
+})
+
 describe('a write whose client has left', { concurrency: true }, () => {
   test('is not sent when the proxy listens again', async (t) => {
     const port = await freePort()

@@ -6,7 +6,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { FencingClient } from '../../../src/client/client.ts'
 import { SCOPE, startRun } from '../../run/wrapper.ts'
 import { HTTP_UPSTREAM, quiet, startGit } from '../../support/git.ts'
-import { ROUTE, startProxy, temporaryFolder } from '../../support/harness.ts'
+import { ROUTE, startProxy, startUpstream, temporaryFolder } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { NGINX_FILES, NGINX_PACKAGES, startDav } from '../../support/nginx.ts'
 import { pause } from '../../support/pause.ts'
@@ -93,3 +93,20 @@ describe(
     }
   },
 )
+
+test('curl sends a POST only once if the API dies after the head', { skip }, async (t) => {
+  const api = await startUpstream(t, ({ res }, { seen }) => {
+    if (seen.length !== 2) return void res.end()
+    res.writeHead(200, { 'Content-Length': 4 }).flushHeaders()
+    res.socket?.end()
+  })
+  const { port } = await startProxy(t, api.url, { leases: {} })
+  // curl repeats a request only on a reused connection.
+  const script = `curl -fsS {url}${SCOPE} --next -fsS -d x {url}${SCOPE} || echo failed`
+  const run = startRun(t, `http://127.0.0.1:${port}`, [], script)
+  await run.exits(0)
+  assert.deepEqual(
+    [run.stdout, ...api.seen.map(({ method }) => method)],
+    ['failed\n', 'GET', 'POST'],
+  )
+})
