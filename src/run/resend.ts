@@ -13,10 +13,15 @@ export const MAX_KEPT_BYTES = 16 * 1024 * 1024
 /** How long `run` waits for a restart, unless the proxy says that it is still stopping. */
 export const RESEND_WITHIN_MS = 60_000
 
+/** Small chunks are joined, because each buffer costs hundreds of bytes besides its content. */
+const CHUNKS_TO_JOIN = 1_024
+
 /** Keeps the body of a request, so that the request can be sent again. */
 export class Resend {
   /** What has been read of the body. Undefined if the request will not be sent again. */
   #chunks: Buffer[] | undefined = []
+  /** How many of `#chunks`, from the first, are the result of a join. */
+  #joined = 0
   #bytes = 0
   #lastAt: number | undefined
 
@@ -26,6 +31,8 @@ export class Resend {
       this.#bytes += chunk.length
       if (this.#bytes > MAX_KEPT_BYTES) this.#chunks = undefined
       this.#chunks?.push(chunk)
+      if (this.#chunks?.length === this.#joined + CHUNKS_TO_JOIN)
+        this.#chunks.push(Buffer.concat(this.#chunks.splice(this.#joined++)))
     })
   }
 

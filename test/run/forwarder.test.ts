@@ -275,6 +275,19 @@ describe('a request is sent again', { concurrency: true }, () => {
     })
   }
 
+  test('with the same bytes, if its body came in many small chunks', async (t) => {
+    const proxy = await startResponding(t, refuseAsStopping, 2)
+    const client = await connect(t, (await startForwarder(t, proxy.url)).port)
+    const chunks = Array.from({ length: 5_000 }, (_, index) => String(index).padStart(5))
+    const framed = chunks.map((chunk) => `5\r\n${chunk}\r\n`).join('')
+    client.send(`${head(41, 'Transfer-Encoding: chunked')}${framed}0\r\n\r\n`)
+    await until(() => client.received.startsWith('HTTP/1.1 200'))
+    assert.deepEqual(
+      proxy.seen.map(({ body }) => body === chunks.join('')),
+      [true, true, true],
+    )
+  })
+
   test('only when the stop is over, and a gateway reaches the next proxy', async (t) => {
     const probes: ProbeResponse[] = [[204, STOPPING], [502], [204]]
     const proxy = await startResponding(t, refuseAsStopping, 1, probes)

@@ -1,5 +1,6 @@
 /** Which responses make `run` send a request again. `forwarder.test.ts` has real connections. */
 import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
 import http from 'node:http'
 import net from 'node:net'
 import { test } from 'node:test'
@@ -67,4 +68,16 @@ test('a body goes again whole, or not at all', (t) => {
       expected,
     )
   }
+})
+
+test('many small chunks are kept in few buffers, and none is copied again and again', (t) => {
+  const body = randomBytes(10 * 1_024 + 3)
+  const resend = resendOf(...Array.from(body, (byte) => Buffer.of(byte)))
+  const outgoing = http.request({ method: 'PUT', createConnection: () => new net.Socket() })
+  t.after(() => outgoing.destroy())
+  const kept: Buffer[] = []
+  t.mock.method(outgoing, 'write', (chunk: Buffer) => kept.push(chunk) > 0)
+  resend.writeTo(outgoing.on('error', () => undefined))
+  assert.ok(Buffer.concat(kept).equals(body))
+  assert.equal(kept.length, 10 + 3)
 })
