@@ -14,14 +14,14 @@ import type { RunSettings } from './settings.ts'
 import { hostnameOf, portOf } from './transport.ts'
 
 /**
- * How long to wait for a fixed port that is in use. The previous run frees the port when it exits,
- * which is just after it has released the lease.
+ * How long to wait for a fixed port that is in use. The previous run frees the port when its
+ * command's processes have ended, which can be after its lease has expired.
  */
 const BIND_WITHIN_MS = 5_000
 const BIND_RETRY_MS = 100
 
 /**
- * Listens until the process ends, and hands requests for the proxy to `forwarder`. `admits` is
+ * Listens until `close` is called, and hands requests for the proxy to `forwarder`. `admits` is
  * asked once for each connection. `signal` ends the wait for a busy port.
  */
 export async function listen(
@@ -30,7 +30,7 @@ export async function listen(
   { url, host, listen: fixed }: RunSettings,
   admits: (socket: Socket) => boolean,
   signal: AbortSignal,
-): Promise<URL> {
+): Promise<{ local: URL; close: () => void }> {
   // Leave timeouts and limits to the proxy.
   const server = http.createServer({
     IncomingMessage: LocalRequest,
@@ -71,7 +71,7 @@ export async function listen(
     }
   }
   for (const event of ['request', 'checkContinue', 'upgrade', 'connect']) server.on(event, take)
-  return local
+  return { local, close: () => void server.close() }
 }
 
 async function bindFixed(server: http.Server, url: URL, signal: AbortSignal): Promise<URL> {

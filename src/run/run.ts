@@ -1,7 +1,7 @@
 /**
  * Runs a command under leases. This file defines the order of the steps: acquire the leases, listen
- * on the local URL, and start the command. Then stop forwarding, end the command's processes, and
- * release the leases.
+ * on the local URL, and start the command. Then stop forwarding, end the command's processes, close
+ * the local URL, and release the leases.
  */
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
@@ -151,39 +151,44 @@ async function supervise(
     hasConnected = true
     return guard?.admits(socket) ?? true
   }
-  const local = await listen(forwarder, outcomes, settings, admits, interrupted)
-  // Node reports a signal after the other events of its turn, so one may still be pending.
-  await nextTurn()
-  interrupted.throwIfAborted()
-  const args = replaceUrl(command, local)
-  const env = environmentOf(process.env, local, ownership, settings)
-  const failure = firstFailure(settings, ownership, forwarder, cutShort)
-  // This must follow `firstFailure`, whose listener misses a loss that has already happened.
-  if (ownership.signal.aborted) throw lossOf(ownership)
-  const child = await startChild(args, {
-    env,
-    watchdog,
-    descriptors,
-    isSingleChild: settings.isSingleChild,
-  })
-  guard?.allow(child.processes)
+  const { local, close } = await listen(forwarder, outcomes, settings, admits, interrupted)
+  try {
+    // Node reports a signal after the other events of its turn, so one may still be pending.
+    await nextTurn()
+    interrupted.throwIfAborted()
+    const args = replaceUrl(command, local)
+    const env = environmentOf(process.env, local, ownership, settings)
+    const failure = firstFailure(settings, ownership, forwarder, cutShort)
+    // This must follow `firstFailure`, whose listener misses a loss that has already happened.
+    if (ownership.signal.aborted) throw lossOf(ownership)
+    const child = await startChild(args, {
+      env,
+      watchdog,
+      descriptors,
+      isSingleChild: settings.isSingleChild,
+    })
+    guard?.allow(child.processes)
 
-  const first = await Promise.race([failure, child.status])
-  const hasExited = !(first instanceof RunError)
-  const leftovers = hasExited ? child.processes.describe() : []
-  const result = hasExited ? resultOf(first, ownership, forwarder) : first
-  forwarder.stop()
-  // Signal the processes before printing, because printing blocks if the pipe is full.
-  const ended = child.processes.end(settings.graceMs)
-  if (result instanceof RunError) say(result.message)
-  else if (!interrupted.aborted && result !== 'SIGINT') {
-    if (hasConnected) outcomes.conclude()
-    else say(hasOuterUrl(command, process.env) ? NO_NESTED_REQUESTS : NO_REQUESTS)
+    const first = await Promise.race([failure, child.status])
+    const hasExited = !(first instanceof RunError)
+    const leftovers = hasExited ? child.processes.describe() : []
+    const result = hasExited ? resultOf(first, ownership, forwarder) : first
+    forwarder.stop()
+    // Signal the processes before printing, because printing blocks if the pipe is full.
+    const ended = child.processes.end(settings.graceMs)
+    if (result instanceof RunError) say(result.message)
+    else if (!interrupted.aborted && result !== 'SIGINT') {
+      if (hasConnected) outcomes.conclude()
+      else say(hasOuterUrl(command, process.env) ? NO_NESTED_REQUESTS : NO_REQUESTS)
+    }
+    if (leftovers.length > 0) say(describeLeftovers(leftovers))
+    if (await ended) await child.status
+    else say('a process of the command could not be killed; its requests are no longer forwarded')
+    return result instanceof RunError ? result.exitCode : result
+  } finally {
+    // The release can take a minute, and the next run may need the port of --listen.
+    close()
   }
-  if (leftovers.length > 0) say(describeLeftovers(leftovers))
-  if (await ended) await child.status
-  else say('a process of the command could not be killed; its requests are no longer forwarded')
-  return result instanceof RunError ? result.exitCode : result
 }
 
 function resultOf(

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import net from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { describe, test } from 'node:test'
+import { startRelay } from '../client/relay.ts'
 import { freePort } from '../support/free-port.ts'
 import { until } from '../support/harness.ts'
 import { SCOPE, startFence, startRun } from './wrapper.ts'
@@ -72,5 +73,36 @@ describe('run --listen', { skip, timeout: 240_000, concurrency: 2 }, () => {
     other.close()
     assert.equal(await waiting.firstLine(), `http://127.0.0.1:${port}`)
     await waiting.exits(0)
+  })
+
+  for (const [name, command, code] of [
+    ['has ended', ['true'], 0],
+    ['was not found', ['./missing'], 127],
+  ] as const) {
+    test(`the port is free during the release, if the command ${name}`, async (t) => {
+      const { url, proxy } = await startFence(t)
+      const relay = await startRelay(t, proxy.port)
+      const isRelease = (line: string) => line.startsWith('DELETE ')
+      relay.drops = isRelease
+      const flags = ['--listen', `127.0.0.1:${await freePort()}`, '--ttl', '1h']
+      const releasing = startRun(t, relay.url, flags, command)
+      await until(() => relay.requests.some(isRelease))
+      await startRun(t, url, flags, 'true', {}, [], '/jobs/18').exits(0)
+      assert.equal(releasing.child.exitCode, null)
+      relay.drops = () => false
+      await releasing.exits(code)
+    })
+  }
+
+  test("the port stays taken while one of the command's processes lasts", async (t) => {
+    const { url, upstream } = await startFence(t)
+    const flags = ['--listen', `127.0.0.1:${await freePort()}`, '--grace', '2m']
+    const leftover = `trap '' TERM; (read -r; ${writeTo('127.0.0.1')}) <&0 &`
+    const run = startRun(t, url, flags, leftover)
+    await until(() => run.stderr.includes('left running'))
+    run.child.stdin.end('\n')
+    assert.match(await run.firstLine(), /^409 /)
+    await run.exits(0)
+    assert.equal(upstream.seen.length, 0)
   })
 })
