@@ -398,8 +398,9 @@ func isMeasurable(file fs.File) bool {
 	return err == nil && info.Mode().IsRegular() && (isPlain || info.Size() <= maxBytesInMemory)
 }
 
-// fileContent returns the rest of file. Its length stays the same if the file grows.
-func fileContent(file fs.File) (*io.SectionReader, error) {
+// fileContent returns the rest of file. Its length stays the same if the file grows. If limit is
+// positive, it reads no more than that, so a file that stays open can be sent in parts.
+func fileContent(file fs.File, limit int64) (*io.SectionReader, error) {
 	info, err := file.Stat()
 	if err != nil {
 		return nil, err
@@ -411,7 +412,11 @@ func fileContent(file fs.File) (*io.SectionReader, error) {
 		}
 	}
 	// A small size proves nothing: files in /proc report 0, and those in /sys one page.
-	content, err := io.ReadAll(file)
+	var rest io.Reader = file
+	if limit > 0 {
+		rest = io.LimitReader(file, limit)
+	}
+	content, err := io.ReadAll(rest)
 	return io.NewSectionReader(bytes.NewReader(content), 0, int64(len(content))), err
 }
 
@@ -423,7 +428,7 @@ type sharedFile struct {
 }
 
 func (s *sharedFile) setAsBody(req *http.Request) error {
-	content, err := fileContent(s.file)
+	content, err := fileContent(s.file, req.ContentLength)
 	if err != nil {
 		return err
 	}

@@ -100,6 +100,7 @@ class Lease:
         The whole response is held in memory.
 
         `body` is bytes, text, or an open file, which is sent from its current position.
+        With a Content-Length, only that part of a plain binary file is read and sent.
 
         Warning: a pipe or another stream is sent only once, and chunked unless you give
         its Content-Length. Some APIs, such as Django on gunicorn, read a chunked body
@@ -307,27 +308,33 @@ class _FileRange:
             yield block
 
 
+class _CopyError(OSError):
+    """A temporary copy could not be written. The original file is not at fault."""
+
+
 def _file_body(file, headers, cleanup):
     """Return a _FileRange and add its length to `headers`, or return a stream's blocks."""
     given = {name.lower(): value for name, value in headers.items()}
     body = _read_blocks(file)
     if "transfer-encoding" in given:
         return body
-    if not _is_stream(file):
-        body = _large_plain_range(file) or _copy(body, cleanup)
     if "content-length" not in given:
+        if not _is_stream(file):
+            body = _large_plain_range(file) or _copy(body, cleanup)
         if isinstance(body, _FileRange):
             headers["Content-Length"] = str(body.length)
         return body
     length = int(given["content-length"])
+    if not _is_stream(file):
+        # A plain file may be sent in parts, or have grown. But files in /proc measure 0.
+        if _is_plain(file) and length > 0:
+            return _plain_part(file, length, cleanup)
+        body = _large_plain_range(file) or _copy_or_rewind(file, cleanup)
     if not isinstance(body, _FileRange):
         if length == 0 and any(body):  # the headers alone would complete the request
             raise ValueError("Content-Length is wrong: the stream is not empty")
         return _within_length(body, length)
-    # A plain file may have grown since the caller measured it. But files in /proc measure 0.
-    if _is_plain(file) and length > 0:
-        body.length = length
-    elif body.length != length:
+    if body.length != length:
         raise ValueError(f"Content-Length is wrong: the file yields {body.length} bytes")
     return body
 
@@ -376,6 +383,31 @@ def _large_plain_range(file):
     return _FileRange(file, start, length) if length > MAX_BYTES_IN_MEMORY else None
 
 
+def _plain_part(file, length, cleanup):
+    """Return the next `length` bytes of a plain file, and leave its position after them."""
+    part = _FileRange(file, file.tell(), length)
+    if length <= MAX_BYTES_IN_MEMORY:
+        return _copy(part, cleanup)
+    # After an early response, only some of the part has been read.
+    cleanup.callback(file.seek, part.start + length)
+    return part
+
+
+def _copy_or_rewind(file, cleanup):
+    """Copy the rest of the file. If the copy does not fit, return the file's blocks."""
+    start = None
+    with suppress(Exception):  # a text file refuses this after next()
+        start = file.tell()
+    try:
+        return _copy(_read_blocks(file), cleanup)
+    except _CopyError as error:
+        if start is None:
+            raise
+        file.seek(start)
+        warnings.warn(f"the file is sent as a stream: {error}")
+        return _read_blocks(file)
+
+
 def _copy(blocks, cleanup):
     """Copy the blocks to memory, or to a temporary file if they are too large for that."""
     head = bytearray()
@@ -392,7 +424,15 @@ def _copy_to_disk(blocks, cleanup):
     except OSError as error:
         warnings.warn(f"the file is sent as a stream, because it cannot be copied: {error}")
         return blocks
-    copy.writelines(blocks)
+    for block in blocks:
+        try:
+            copy.write(block)
+            copy.flush()
+        except OSError as error:
+            with suppress(OSError):  # closing repeats the failed write
+                copy.close()
+            reason = f"cannot write a temporary copy of the file: {error.strerror}"
+            raise _CopyError(error.errno, reason) from error
     return _FileRange(copy, 0, copy.tell())
 
 

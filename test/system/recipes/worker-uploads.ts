@@ -1,6 +1,7 @@
 /** The part of a worker's contract that concerns files, for the workers in Python, Go and Java. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { appendFileSync, readFileSync, renameSync, truncateSync, writeFileSync } from 'node:fs'
 import http, { type RequestListener } from 'node:http'
 import https from 'node:https'
@@ -16,6 +17,7 @@ import {
   LEASES,
   LONG_TTL_S,
   STOPPING,
+  bodiesOf,
   grantFor,
   inTurn,
   prepareTls,
@@ -50,6 +52,14 @@ function file(content: Content): Source {
     const name = path.join(await temporaryFolder(t), 'upload')
     writeFileSync(name, content)
     return name
+  }
+}
+
+function tar(content: Content): Source {
+  return async (t) => {
+    const name = await file(content)(t)
+    execFileSync('tar', ['-cf', `${name}.tar`, '-C', path.dirname(name), path.basename(name)])
+    return `${name}.tar`
   }
 }
 
@@ -142,6 +152,17 @@ function streams(source: Source, expected: Content, variables: Variables = {}): 
   }
 }
 
+/** The first part is refused once, and the API then gets each part once. */
+function sendsInParts(count: number, bytes: number, variables: Variables = {}): Case {
+  return async (t, start) => {
+    const content = randomBytes(count * bytes)
+    const FILE = await file(content)(t)
+    const { port, seen } = await startRefusingOnce(t)
+    await succeeds(start(port, { FILE, LENGTH: `${bytes}`, PARTS: 'true', ...variables }))
+    assertContent(bodiesOf(seen.work.slice(1)).join(''), content)
+  }
+}
+
 /** After `change` has altered a large file, no second attempt is completed. */
 function failsAfter(change: (name: string) => void, message: RegExp): Case {
   return async (t, start) => {
@@ -154,12 +175,27 @@ function failsAfter(change: (name: string) => void, message: RegExp): Case {
   }
 }
 
-function refusesLength(source: Source, variables: Variables): Case {
+/** The worker fails, and the API gets no complete request. */
+function failsWith(source: Source, variables: Variables, message: RegExp): Case {
   return async (t, start) => {
     const { port, seen } = await startStandIn(t, status(200))
-    await fails(start(port, { FILE: await source(t), ...variables }), /Content-Length is wrong/)
+    await fails(start(port, { FILE: await source(t), ...variables }), message)
     assert.equal(seen.work.length, 0)
   }
+}
+
+function refusesLength(source: Source, variables: Variables): Case {
+  return failsWith(source, variables, /Content-Length is wrong/)
+}
+
+/** A gzip file whose checksum is wrong, which a reader notices only at the end. */
+function corruptGzip(content: Content): Source {
+  const packed = gzipSync(content)
+  return file(packed.fill(0, packed.length - 8, packed.length - 4))
+}
+
+function overwrite(name: string): void {
+  writeFileSync(name, LARGE.replaceAll('1', '2'))
 }
 
 function grow(name: string): void {
@@ -229,6 +265,10 @@ const UPLOADS: Cases = {
 const OFFSET = { OPEN: 'offset' }
 const GZIP = { OPEN: 'gzip' }
 const OWN_LENGTH = { LENGTH: `${Buffer.byteLength(SMALL)}` }
+const LARGE_BYTES = Buffer.byteLength(LARGE)
+const LARGE_LENGTH = { LENGTH: `${LARGE_BYTES}` }
+const FULL_DISK = { SPACE: '100000' }
+const TAR = { OPEN: 'tar offset' }
 const LATIN_1 = Buffer.from('é\r\n', 'latin1')
 
 /** Python and Go take an open file, while Java takes a path. */
@@ -242,6 +282,13 @@ const OPEN_FILES: Cases = {
     SMALL,
     OWN_LENGTH,
   ),
+  "resends a small file with the caller's length as it was": resends(
+    file(SMALL),
+    SMALL,
+    OWN_LENGTH,
+    overwrite,
+  ),
+  'sends all of a small file in parts': sendsInParts(3, 200_000),
   "sends a pipe with the caller's length only once": streams(pipe(SMALL), SMALL, OWN_LENGTH),
   'sends gzip from a pipe only once': streams(pipe(gzipSync(SMALL)), SMALL, GZIP),
 }
@@ -254,6 +301,58 @@ export const PYTHON_UPLOADS: Cases = {
   'streams a file that it cannot copy': streams(file(gzipSync(LARGE)), LARGE, {
     OPEN: 'gzip, no disk',
   }),
+  'sends all of a large file in small parts': sendsInParts(3, 600_000),
+  'sends all of a large file in large parts': sendsInParts(2, 1_100_000),
+  'sends all of a BytesIO in parts': sendsInParts(3, 200_000, { OPEN: 'BytesIO' }),
+  'resends a small part of a large file as it was': resends(
+    file(SMALL + LARGE),
+    SMALL,
+    OWN_LENGTH,
+    overwrite,
+  ),
+  "fails if a plain file is shorter than the caller's length": failsWith(
+    file('short'),
+    OWN_LENGTH,
+    /bytes before its Content-Length/,
+  ),
+  "resends a tar member with the caller's length": resends(tar(`head\n${LARGE}`), LARGE, {
+    ...TAR,
+    ...LARGE_LENGTH,
+  }),
+  "streams a tar member with the caller's length if its copy does not fit": streams(
+    tar(`head\n${LARGE}`),
+    LARGE,
+    { ...TAR, ...LARGE_LENGTH, ...FULL_DISK },
+  ),
+  "streams a tar member with the caller's length if only its last byte does not fit": streams(
+    tar(`head\n${LARGE}`),
+    LARGE,
+    { ...TAR, ...LARGE_LENGTH, SPACE: `${LARGE_BYTES - 1}` },
+  ),
+  "streams text with the caller's length if its copy does not fit": streams(file(LARGE), LARGE, {
+    OPEN: 'utf-8',
+    ...LARGE_LENGTH,
+    ...FULL_DISK,
+  }),
+  'resends text that cannot tell its position': resends(file(`head\n${LARGE}`), LARGE, {
+    OPEN: 'text offset',
+    ...LARGE_LENGTH,
+  }),
+  'fails if a copy does not fit, and the file cannot tell its position': failsWith(
+    file(`head\n${LARGE}`),
+    { OPEN: 'text offset', ...LARGE_LENGTH, ...FULL_DISK },
+    /temporary copy/,
+  ),
+  'fails if a copy does not fit, and the caller gives no length': failsWith(
+    tar(`head\n${LARGE}`),
+    { ...TAR, ...FULL_DISK },
+    /temporary copy/,
+  ),
+  'does not complete a corrupt gzip file whose copy does not fit': failsWith(
+    corruptGzip(LARGE),
+    { ...GZIP, ...LARGE_LENGTH, ...FULL_DISK },
+    /CRC check failed/,
+  ),
   'resends text with the newlines that it yields': resends(file('€\r\n'), '€\n', { OPEN: 'utf-8' }),
   "resends text in the file's encoding": resends(file(LATIN_1), LATIN_1, { OPEN: 'latin-1' }),
   'adds no byte order mark to text': resends(file(SMALL), SMALL, { OPEN: 'utf-8-sig' }),
@@ -291,6 +390,28 @@ export const PYTHON_UPLOADS: Cases = {
     file(gzipSync(LARGE)),
     { OPEN: 'gzip, no disk', LENGTH: '42' },
   ),
+
+  async 'sends no byte of a corrupt gzip file'(t, start) {
+    let attempts = 0
+    const port = await startUnbuffered(t, (req, res) => {
+      attempts++
+      respondWithLength(req, res)
+    })
+    const FILE = await corruptGzip(LARGE)(t)
+    await fails(start(port, { FILE, ...GZIP, ...LARGE_LENGTH }), /CRC check failed/)
+    assert.equal(attempts, 0)
+  },
+
+  async 'continues after a large part that the API has accepted without reading it'(t, start) {
+    let parts = 0
+    const port = await startUnbuffered(t, (req, res) => {
+      parts++
+      res.end(() => req.socket.destroy())
+    })
+    const FILE = await sparseFile(t, 2 * UNBUFFERED_BYTES)
+    await succeeds(start(port, { FILE, LENGTH: `${UNBUFFERED_BYTES}`, PARTS: 'true' }))
+    assert.equal(parts, 2)
+  },
 
   async 'resends a file after a refusal that closes a TLS connection during the upload'(t, start) {
     const { pem, variablesFor } = await prepareTls(t)

@@ -30,6 +30,10 @@ export interface Variables {
   readonly OPEN?: string
   /** The caller's own Content-Length, in Python and Go. */
   readonly LENGTH?: string
+  /** Python and Go send parts of `LENGTH` bytes, until the file's position is at its end. */
+  readonly PARTS?: 'true'
+  /** The size in bytes above which Python cannot write a file. */
+  readonly SPACE?: string
   /** What Java's work does last, even after an exception. */
   readonly END?: 'exit' | 'clean up'
 }

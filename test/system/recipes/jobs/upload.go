@@ -20,6 +20,29 @@ func upload(lease *Lease) error {
 	case "gzip":
 		body = must(gzip.NewReader(file))
 	}
+	if os.Getenv("PARTS") != "" {
+		for must(file.Seek(0, io.SeekCurrent)) < must(file.Stat()).Size() {
+			if err := put(lease, keptOpen{file}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if err := put(lease, body); err != nil {
+		return err
+	}
+	// The program does not end unless the worker closes the file.
+	for body == file && isOpen(file) {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return nil
+}
+
+type keptOpen struct{ *os.File }
+
+func (keptOpen) Close() error { return nil }
+
+func put(lease *Lease, body io.Reader) error {
 	req := must(lease.NewRequest(http.MethodPut, "/jobs/17/state", body))
 	if length, ok := os.LookupEnv("LENGTH"); ok {
 		req.ContentLength = must(strconv.ParseInt(length, 10, 64))
@@ -29,10 +52,6 @@ func upload(lease *Lease) error {
 		return err
 	}
 	fmt.Println(resp.StatusCode, string(must(io.ReadAll(resp.Body))))
-	// The program does not end unless the worker closes the file.
-	for body == file && isOpen(file) {
-		time.Sleep(10 * time.Millisecond)
-	}
 	return nil
 }
 

@@ -5,6 +5,8 @@ import io
 import mmap
 import os
 import pathlib
+import resource
+import tarfile
 import tempfile
 
 
@@ -16,6 +18,11 @@ def after_first_line(file):
 def without_temporary_folder(file):
     tempfile.tempdir = os.devnull
     return file
+
+
+def tar_member(path):
+    archive = tarfile.open(path)
+    return archive.extractfile(archive.next())
 
 
 def temporary_copy(path):
@@ -50,6 +57,7 @@ OPEN = {
     "BytesIO": lambda path: without_temporary_folder(io.BytesIO(path.read_bytes())),
     "StringIO": lambda path: io.StringIO(path.read_text("utf-8")),
     "mmap": mapped,
+    "tar offset": lambda path: after_first_line(tar_member(path)),
     "only readable": OnlyReadable,
     "tempfile": lambda path: without_temporary_folder(temporary_copy(path)),
 }
@@ -57,7 +65,14 @@ OPEN = {
 
 def upload(lease):
     headers = {"content-length": os.environ["LENGTH"]} if "LENGTH" in os.environ else {}
-    with OPEN[os.environ.get("OPEN", "plain")](pathlib.Path(os.environ["FILE"])) as file:
-        response = lease.request("PUT", "/jobs/17/state", file, headers)
-        assert not file.closed
-    print(response.status, response.body.decode())
+    path = pathlib.Path(os.environ["FILE"])
+    with OPEN[os.environ.get("OPEN", "plain")](path) as file:
+        if "SPACE" in os.environ:
+            limit = int(os.environ["SPACE"])
+            resource.setrlimit(resource.RLIMIT_FSIZE, (limit, limit))
+        while True:
+            response = lease.request("PUT", "/jobs/17/state", file, headers)
+            assert not file.closed
+            print(response.status, response.body.decode())
+            if "PARTS" not in os.environ or file.tell() >= path.stat().st_size:
+                break
