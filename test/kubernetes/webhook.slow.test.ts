@@ -18,7 +18,8 @@ import {
 } from '../../src/kubernetes/webhook.ts'
 import { createLog } from '../../src/base/log.ts'
 import { selfSignedBy } from '../support/certificate.ts'
-import { temporaryFolder, until } from '../support/harness.ts'
+import { freePort } from '../support/free-port.ts'
+import { connect, temporaryFolder, until } from '../support/harness.ts'
 import { applyPatch } from './inject/rfc6902.ts'
 import {
   APP,
@@ -651,3 +652,34 @@ test('the process stops cleanly at SIGHUP, and ignores SIGUSR1 and SIGUSR2', asy
   assert.match(stdout, /"stopped"/)
   assert.equal(stderr, '')
 })
+
+test(
+  'a body of 1 MB in one-byte chunks fits the memory limit of the Pod (GHSA-5jx6-q7gq-p2vm)',
+  { skip: process.platform !== 'linux' && 'this reads /proc' },
+  async (t) => {
+    const { cert, key } = await makeCertificate(await temporaryFolder(t), 'webhook')
+    const port = await freePort()
+    const flags = [
+      '--image=x:1',
+      '--tls-cert',
+      cert,
+      '--tls-key',
+      key,
+      `--listen=127.0.0.1:${port}`,
+    ]
+    const child = spawn(process.execPath, [CLI, 'inject', 'serve', ...flags])
+    t.after(() => child.kill('SIGKILL'))
+    let log = ''
+    child.stdout.on('data', (chunk: Buffer) => (log += chunk.toString()))
+    await until(() => log.includes('"started"'))
+    const client = await connect(t, port, { ca: readFileSync(cert) })
+    const head = 'POST /mutate HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n'
+    const chunks = `${'1\r\n \r\n'.repeat(1_000_000)}2\r\n{}\r\n0\r\n\r\n`
+    client.send(`${head}Transfer-Encoding: chunked\r\n\r\n${chunks}`)
+    await until(() => client.received.includes('}') || client.ended, 'a response', 120_000)
+    assert.match(client.received, /not an AdmissionReview/)
+    const status = readFileSync(`/proc/${String(child.pid)}/status`, 'utf8')
+    const peakKiB = Number(/VmHWM:\s*(\d+)/.exec(status)?.[1])
+    assert.ok(peakKiB < 256 * 1024, `${peakKiB} KiB`)
+  },
+)
