@@ -17,7 +17,8 @@ import { RELAYED, type Relay, type Unanswered } from './relay.ts'
 import { ifUndelivered, refuse } from './responses.ts'
 import { ACQUIRE, RELEASE, scopeOf, type AcquireBody } from './schemas.ts'
 
-const NO_LEADER = 'The leader is not responding. Another replica may take over soon. Try again.'
+const NO_LEADER =
+  'The store or the leader is not responding. If the store works, another replica may take over soon. Try again.'
 
 /** An acquire that takes longer than this to fail is assumed to have been queued at the leader. */
 const QUEUED_MS = 250
