@@ -6,7 +6,7 @@
 import { parseJson } from './body.ts'
 import type { Problem } from './errors.ts'
 
-const TYPE_PREFIX = 'urn:fencing-proxy:problem:'
+export const TYPE_PREFIX = 'urn:fencing-proxy:problem:'
 
 /** A response with a status of 400 or more. */
 export interface ErrorResponse {

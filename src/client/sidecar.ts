@@ -193,7 +193,7 @@ export class Sidecar {
     const ending = new AbortController()
     const onAbort = () => ending.abort(signal?.reason)
     const onTimeout = () =>
-      ending.abort(new Error(`no response within ${Math.round(timeoutMs)} ms`))
+      ending.abort(new Error(`The request timed out after ${Math.round(timeoutMs)} ms.`))
     const timer = setTimeout(onTimeout, timeoutMs)
     signal?.addEventListener('abort', onAbort)
     try {

@@ -7,7 +7,7 @@ import { isFromProxy, problemOf } from '../client/refusal.ts'
 import { mayRejectHost } from '../http/headers.ts'
 import { BELOW_FLOOR, EARLIER_GENERATION } from '../http/problems.ts'
 import { EXIT, RunError } from './exit.ts'
-import type { Ownership } from './ownership.ts'
+import { CHECK_URL, type Ownership } from './ownership.ts'
 import {
   addNestingAdvice,
   adviseOn,
@@ -17,6 +17,9 @@ import {
 } from './refusals.ts'
 import { repeatFlag, type RunSettings } from './settings.ts'
 
+/** The methods that the proxy does not fence by default. */
+const READS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE'])
+
 export class Outcomes {
   readonly #settings: RunSettings
   readonly #ownership: Ownership
@@ -25,7 +28,9 @@ export class Outcomes {
   readonly #reported = new Set<string>()
   readonly #apiStatuses = new Set<number>()
   #hasRoutedWrite = false
+  #hasUnmatchedWrite = false
   #hasPassedWithoutRoute = false
+  #hasSuccessfulWrite = false
 
   constructor(
     settings: RunSettings,
@@ -50,6 +55,7 @@ export class Outcomes {
     // An observed write may have a scope, but no result yet.
     this.#hasRoutedWrite ||=
       result === undefined ? 'fencing-scope' in headers : result !== 'unmatched'
+    this.#hasUnmatchedWrite ||= result === 'unmatched'
     const body = status < 400 ? undefined : readBody(req, response)
     if (body === undefined || !(await isFromProxy({ header, text: () => body }))) {
       this.#noteForwarded(req, response, result)
@@ -69,9 +75,10 @@ export class Outcomes {
 
   /**
    * Prints the advice that depends on all responses together. Call this when the command has
-   * exited.
+   * exited. Advice that a correct job can also get is printed only if `isTerminal`, because cron
+   * would mail it.
    */
-  conclude(): void {
+  conclude(isTerminal: boolean): void {
     // A script may ignore the errors, and succeed.
     if (this.#mayRejectHost) {
       const statuses = [...this.#apiStatuses].sort().join(' or ')
@@ -80,7 +87,15 @@ export class Outcomes {
     if (this.#hasPassedWithoutRoute && !this.#hasRoutedWrite) {
       const flags = repeatFlag('--declare', this.#settings.terms.scopes)
       this.#say(
-        `no route covers any of the command's writes, so none was fenced. To fence them by name, start the proxy with ${flags}.`,
+        `no route covers any of the command's writes, so none was fenced. To fence them by name, start the proxy with ${flags}. That replaces its routes, including their settle and settleAfter.`,
+      )
+    }
+    // A lease already proves that --url is the proxy.
+    const hasSeenProxy =
+      this.#settings.tokens === undefined || this.#hasRoutedWrite || this.#hasUnmatchedWrite
+    if (isTerminal && this.#hasSuccessfulWrite && !hasSeenProxy) {
+      this.#say(
+        `the command's writes may not have been fenced: no response had a Fencing-Result header. ${CHECK_URL} On a route with mode: pass, this is expected.`,
       )
     }
   }
@@ -95,7 +110,9 @@ export class Outcomes {
     { statusCode: status = 0 }: http.IncomingMessage,
     result: string | undefined,
   ): void {
+    const { method = '' } = req
     this.#apiStatuses.add(status)
+    this.#hasSuccessfulWrite ||= status < 400 && !READS.has(method) && !isReadOnly(method)
     this.#hasPassedWithoutRoute ||= result === 'unmatched'
     if (result === 'unscoped') {
       const flags = repeatFlag('--scope', this.#settings.terms.scopes)

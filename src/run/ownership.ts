@@ -7,6 +7,7 @@ import {
   LeaseRequestError,
 } from '../client/client.ts'
 import { headersOf, type ScopedToken } from '../client/headers.ts'
+import { TYPE_PREFIX } from '../client/refusal.ts'
 import { EXIT, RunError } from './exit.ts'
 import { UnreleasedLeases } from './release.ts'
 import { repeatFlag, type RunSettings } from './settings.ts'
@@ -15,6 +16,8 @@ import { WaitNotices, explainingWaits } from './waits.ts'
 
 /** How long an interrupted run waits for the client to cancel its request for a lease. */
 export const CANCEL_WITHIN_MS = 3_000
+
+export const CHECK_URL = 'Check that --url is the proxy, and not the API.'
 
 /** The tokens of a run. They never change: a lost lease is not acquired again. */
 export interface Ownership {
@@ -84,9 +87,13 @@ export async function own(
  */
 function adviceFor(error: LeaseError, { terms }: RunSettings): string {
   if (error instanceof LeaseHeldError) return ' With run, use --wait.'
-  const type = error instanceof LeaseRequestError ? error.problem.type : undefined
-  if (type !== 'urn:fencing-proxy:problem:leases-off') return ''
-  return ` Pass such a token with --token. If the proxy has no routes yet, it also needs ${repeatFlag('--declare', terms.scopes)}.`
+  if (!(error instanceof LeaseRequestError)) return ''
+  const { status, problem, message } = error
+  if (problem.type === 'urn:fencing-proxy:problem:leases-off')
+    return ` Pass a token from another source with --token. If the proxy has no routes yet, it also needs ${repeatFlag('--declare', terms.scopes)}.`
+  const isFromProxy = String(problem.type).startsWith(TYPE_PREFIX)
+  if (isFromProxy || (status !== 404 && status !== 405)) return ''
+  return `${message.endsWith('.') ? '' : '.'} ${CHECK_URL}`
 }
 
 /**

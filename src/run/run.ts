@@ -178,7 +178,7 @@ async function supervise(
     const ended = child.processes.end(settings.graceMs)
     if (result instanceof RunError) say(result.message)
     else if (!interrupted.aborted && result !== 'SIGINT') {
-      if (hasConnected) outcomes.conclude()
+      if (hasConnected) outcomes.conclude(process.stderr.isTTY)
       else say(hasOuterUrl(command, process.env) ? NO_NESTED_REQUESTS : NO_REQUESTS)
     }
     if (leftovers.length > 0) say(describeLeftovers(leftovers))

@@ -64,7 +64,10 @@ describe('the advice of run', { timeout: 240_000, concurrency: 2 }, () => {
     const { url } = await startFence(t, { routes: [], unmatchedWrites: 'pass' })
     const run = startRun(t, url, [...TOKEN, '--scope', 'a b'], putting(0, '/a'))
     await run.exits(0)
-    assert.match(run.stderr, /^.* none was fenced\. .* --declare \/jobs\/17 --declare 'a b'\.\n$/)
+    assert.match(
+      run.stderr,
+      /^.* none was fenced\. .* --declare \/jobs\/17 --declare 'a b'\. That replaces its routes.*\n$/,
+    )
     const leasing = startRun(t, url, [], 'true')
     await leasing.exits(2)
     assert.match(leasing.stderr, /--leases .* --token\. .* --declare \/jobs\/17\.\n$/)

@@ -4,7 +4,7 @@ import { own } from '../../src/run/ownership.ts'
 import { readSettings, type RunFlags } from '../../src/run/settings.ts'
 import { startRelay } from '../client/relay.ts'
 import { leased, release } from '../core/lease/asks.ts'
-import { until, write } from '../support/harness.ts'
+import { startUpstream, until, write } from '../support/harness.ts'
 import { SCOPE, startFence } from './wrapper.ts'
 
 async function start(t: TestContext) {
@@ -49,6 +49,34 @@ describe('the ownership of a run', { concurrency: true }, () => {
     })
     relay.drops = () => true
     await assert.rejects(ownWith({}), { exitCode: 69 })
+  })
+
+  test('is refused with a hint at --url, if that has no lease service', async (t) => {
+    const { ownWith } = await start(t)
+    const hint = 'Check that --url is the proxy, and not the API.'
+    for (const [status, body, message] of [
+      [404, '', `Refused with 404. ${hint}`],
+      [404, '{"detail":"Not Found"}', `Refused with 404. Not Found. ${hint}`],
+      [404, '{"type":"about:blank","detail":"None."}', `Refused with 404. None. ${hint}`],
+      [405, '', `Refused with 405. ${hint}`],
+      [401, '', 'Refused with 401.'],
+    ] as const) {
+      const { url } = await startUpstream(t, ({ res }) => void res.writeHead(status).end(body))
+      await assert.rejects(ownWith({ url }), { exitCode: 2, message })
+    }
+    const { url } = await startFence(t, {})
+    for (const flags of [{ url }, { prefix: '/_fencing/leases/a' }]) {
+      await assert.rejects(ownWith(flags), { message: /^Refused with 404\. (?!.*--url)/ })
+    }
+  })
+
+  test('says once that a request has got no response, and after what time', async (t) => {
+    const { ownWith } = await start(t)
+    const { url } = await startUpstream(t, () => undefined)
+    await assert.rejects(ownWith({ url, takeoverTimeout: '1ms' }), {
+      exitCode: 69,
+      message: `No response from the lease service at ${url}/_fencing/leases. The request timed out after 10001 ms.`,
+    })
   })
 
   test('is refused with --conflict-exit-code', async (t) => {
