@@ -40,25 +40,32 @@ export function describeHealth(overview: Overview): Headline {
   const failure = describeFailure(overview)
   if ((refusals ?? timeout ?? failure) === undefined)
     return { severity: 'note', title: 'All is well.', text: passed, detail, advice: [] }
-  const facts = [
-    ...describeCount(overview),
-    ...describeRefusedNames(overview),
-    timeout,
-    failure,
-    passed,
-  ]
+  const forRefusals = refusals === undefined ? [] : remedyRefusals(overview)
+  const forFailure = failure === undefined ? [] : remedyFor('api_error')
+  const forTimeout = timeout === undefined ? [] : remedyFor('timed_out')
+  // No write has worked on that route since, so "Writes pass" would have no evidence.
+  if (failure?.isLast === true) {
+    return {
+      severity: 'neutral',
+      title: 'At least one write has failed at the API.',
+      text: joinFacts(failure.text, ...describeLostWork(undefined, overview), timeout, passed),
+      detail,
+      advice: [...forFailure, ...forRefusals, ...forTimeout],
+    }
+  }
+  const refused = [...describeCount(overview), ...describeRefusedNames(overview)]
   const atApi = timeout === undefined ? 'failed at the API' : 'timed out'
   return {
     severity: 'neutral',
     title: `Writes pass, but ${refusals ?? `at least one has ${atApi}`}.`,
-    text: facts.filter((fact) => fact !== undefined).join(' '),
+    text: joinFacts(...refused, timeout, failure?.text, passed),
     detail,
-    advice: [
-      ...(refusals === undefined ? [] : remedyRefusals(overview)),
-      ...(failure === undefined ? [] : remedyFor('api_error')),
-      ...(timeout === undefined ? [] : remedyFor('timed_out')),
-    ],
+    advice: [...forRefusals, ...forFailure, ...forTimeout],
   }
+}
+
+function joinFacts(...facts: (string | undefined)[]): string {
+  return facts.filter((fact) => fact !== undefined).join(' ')
 }
 
 /**
@@ -179,8 +186,11 @@ function describeTimeout({ routes, now }: Overview): string | undefined {
  */
 const JUST_FAILED_MS = 5 * MINUTE
 
-/** Describes the last failure at the API. Leaves timeouts to `describeTimeout`. */
-function describeFailure(overview: Overview): string | undefined {
+/**
+ * Describes the last failure at the API. `isLast` means that no write has worked on its route since.
+ * Leaves timeouts to `describeTimeout`.
+ */
+function describeFailure(overview: Overview): { text: string; isLast: boolean } | undefined {
   const now = Date.parse(overview.now)
   const failures = overview.routes
     .flatMap(({ route, lastFailureAt: at, lastTimeoutAt, lastSuccessAt = '' }) =>
@@ -192,7 +202,8 @@ function describeFailure(overview: Overview): string | undefined {
   const last = maxBy(failures, ({ at }) => Date.parse(at))
   if (last === undefined) return undefined
   const since = last.isLast ? ', and none has worked there since' : ''
-  return `A write to ${nameRoute(last.route)} got a 5xx or no response ${ago(last.at, now)}${since}.`
+  const text = `A write to ${nameRoute(last.route)} got a 5xx or no response ${ago(last.at, now)}${since}.`
+  return { text, isLast: last.isLast }
 }
 
 /** Prefers refusals that only a worker can cause over those that any scanner can cause. */

@@ -80,9 +80,9 @@ test('with the defaults, the wait behind a hung write is a warning until its tim
 })
 
 describe("the API's last failure", () => {
-  const FAILED = /^Writes pass, but at least one has failed at the API\./
+  const FAILED = /^At least one write has failed at the API\. A write to /
 
-  test('is in the headline until a write on its route works, for at most 26 hours', async (t) => {
+  test('begins the headline until a write on its route works, for at most 26 hours', async (t) => {
     const it = await stage(t, { routes: [{ path: JOBS }, { path: '/other' }] })
     await it.send(WRITE, 42)
     await it.repeat(4, 'PUT /jobs/17/status500', 42)
@@ -104,7 +104,7 @@ describe("the API's last failure", () => {
     }
     it.pass(4 * MINUTE)
     const text = await statusOf(it)
-    assert.match(text, FAILED)
+    assert.match(text, /^Writes pass, but at least one has failed at the API\./)
     assert.match(text, /got a 5xx or no response 4 min 2 s ago\./)
     it.pass(MINUTE)
     assert.match(await statusOf(it), /^All is well/)
@@ -117,6 +117,11 @@ describe("the API's last failure", () => {
     assert.doesNotMatch(await statusOf(it), /5xx/)
     await it.send('PUT /jobs/2/status500', 1)
     await it.send(WRITE)
+    const text = await statusOf(it)
+    assert.match(text, FAILED)
+    assert.match(text, /since\. In the last 26 hours, 1 write was refused.* timed out /)
+    assert.match(text, /What to do\n {2}- Check the log of the API\.\n.*sends no token/)
+    await it.send(WRITE, 42)
     assert.match(await statusOf(it), /^Writes pass, but 1 was refused.* timed out .* got a 5xx/)
   })
 })

@@ -32,6 +32,13 @@ test('refusals beside writes that work', async (t) => {
   await assertShown(it, '`Writes pass')
 })
 
+test('a failure at the API after which no write has worked', async (t) => {
+  const it = await stage(t)
+  await it.send('PUT /jobs/17/state', 42)
+  await it.send('PUT /jobs/17/status500', 42)
+  await assertShown(it, '`At least one write')
+})
+
 test('a finding that needs action', async (t) => {
   const it = await stage(t)
   await it.repeat(40, 'PUT /jobs/17/state', 42)

@@ -344,7 +344,7 @@ function* lostWorkIsCounted(look: Look, { fresh, unexpired }: Evidence): Iterabl
     (writes === 1 && /the last write /i.test(firstLine))
   if (most.length + writes + leases > 0) yield ['lostWork', isTrue && isPrinted, facts]
   if (look.isCalm && least.length > 0)
-    yield ['allIsWell', text.startsWith('Writes pass, but') && text.includes('What to do'), facts]
+    yield ['allIsWell', !text.startsWith('All is well') && text.includes('What to do'), facts]
 
   const namesIn = (entries: readonly Entry[]) =>
     entries.filter(({ who }) => who === 'misnamed').map(({ scope }) => scope)
@@ -360,7 +360,7 @@ function* failuresAreStated(
   const failed = fresh.findLast((one) => isWrite(one) && one.hasArrived && hasApiFailed(one))
   if (!isCalm || failed === undefined || now - failed.at > 4 * MINUTE || !ledger.isCurrent(failed))
     return
-  yield ['justFailed', text.startsWith('Writes pass, but'), JSON.stringify(failed)]
+  yield ['justFailed', !text.startsWith('All is well'), JSON.stringify(failed)]
 }
 
 function* totalsAreKept(look: Look, previous: Look | undefined): Iterable<Verdict> {

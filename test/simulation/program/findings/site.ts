@@ -158,7 +158,7 @@ export class Site {
       overview,
       text,
       verboseText,
-      isCalm: /^(All is well|Writes pass, but)/.test(text),
+      isCalm: /^(All is well|Writes pass, but|At least one write has failed)/.test(text),
       needsAction,
     }
   }
