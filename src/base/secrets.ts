@@ -4,14 +4,27 @@
  * quote the value.
  */
 import { existsSync } from 'node:fs'
-import { dirname } from 'node:path'
+import { dirname, isAbsolute } from 'node:path'
 import { getSystemErrorMap } from 'node:util'
 import { asError } from './errors.ts'
 
 /** Printed in place of a value. */
 export const MASK = '***'
 
-const NOT_SHOWN = 'the value must be a path, and is not shown because it may be a secret'
+/** Says how the value was read, which helps both with a mistyped path and with a pasted secret. */
+function describeHidden(path: string): string {
+  const base = isAbsolute(path) ? '' : ` relative to ${nameWorkingDirectory()}`
+  return `the value is taken as a path${base}, and is not shown because it may be a secret`
+}
+
+function nameWorkingDirectory(): string {
+  try {
+    return `the working directory ${process.cwd()}`
+  } catch {
+    // The directory has been deleted.
+    return 'the working directory'
+  }
+}
 
 /**
  * Whether the file or its folder exists, which is the only way to tell a path from a password. The
@@ -41,7 +54,9 @@ export function printablePath(path: string): string {
  * a secret. The caller prepends the setting's name.
  */
 export function describePath(path: string, problem: string, kind = 'file'): string {
-  return isKnownPath(path) ? `${path} ${problem}` : `the ${kind} ${problem} (${NOT_SHOWN})`
+  return isKnownPath(path)
+    ? `${path} ${problem}`
+    : `the ${kind} ${problem} (${describeHidden(path)})`
 }
 
 /** Why a file could not be read. Unlike Node's message, this does not contain the path. */
@@ -52,7 +67,7 @@ export function readFailure(error: unknown): string {
 
 /** `readFailure`, followed by the path if that may be shown. */
 export function readFailureAt(path: string, error: unknown): string {
-  return `${readFailure(error)} (${isKnownPath(path) ? path : NOT_SHOWN})`
+  return `${readFailure(error)} (${isKnownPath(path) ? path : describeHidden(path)})`
 }
 
 /**

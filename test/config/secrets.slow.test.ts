@@ -402,6 +402,48 @@ test('the path of a missing secret is shown if its folder exists', async (t) => 
   assert.ok(stored.includes(`url: ${url}\n`) && stored.includes(`directory (${key})`), stored)
 })
 
+describe('an error that hides a relative path names the working directory', () => {
+  const mistyped = `${MARK}.crt`
+  const assertNamed = (output: string) => {
+    assertSafe(output, UNREADABLE)
+    assert.ok(output.includes(`relative to the working directory ${process.cwd()},`), output)
+  }
+
+  test('for each setting and each flag of run', async (t) => {
+    const { base, postgres, tls } = await setUp(t)
+    for (const { name, variable } of settingsWithError(/path of a file/)) {
+      if (name === 'store.path') continue
+      const store = name.startsWith('store.') ? { ...postgres, tls } : {}
+      assertNamed(await outputOf(t, { ...base, store }, { [variable]: mistyped }))
+    }
+    const clients = [{ name: 'a', keyFile: mistyped, scopes: ['/'] }]
+    assertNamed(await outputOf(t, { ...base, clients }))
+    const flags = { url: base.upstream.url, scope: ['a'], grace: '5s', tokenHeader: 'Token' }
+    for (const name of ['keyFile', 'tlsCa'])
+      assertNamed(await failureOf(readSettings({ ...flags, [name]: mistyped }, {})))
+  })
+
+  test('but not if the path is absolute', async (t) => {
+    const { base, tls } = await setUp(t)
+    const output = await outputOf(t, { ...base, tls: { ...tls, cert: `/${mistyped}` } })
+    assertSafe(output, 'tls.cert: the file does not exist')
+    assert.doesNotMatch(output, /relative/)
+  })
+
+  test('without its path, if it has been deleted', async (t) => {
+    const { base, tls, folder } = await setUp(t)
+    const config = join(folder, 'fencing.json')
+    await writeFile(
+      config,
+      JSON.stringify({ ...base, data: folder, tls: { ...tls, cert: mistyped } }),
+    )
+    const script = 'rmdir "$PWD" && exec "$@"'
+    const args = ['-c', script, 'bash', process.execPath, CLI, 'check', '--config', config]
+    const { stderr } = spawnSync('bash', args, { cwd: await temporaryFolder(t), encoding: 'utf8' })
+    assertSafe(stderr, 'tls.cert: .* relative to the working directory, and')
+  })
+})
+
 test('the printed configuration keeps a path whose first folder exists, but errors do not', async (t) => {
   const { base, tls, folder, postgres } = await setUp(t)
   for (const key of [join(folder, 'missing/key'), 'src/missing/key', './src/missing/key']) {
