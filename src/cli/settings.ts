@@ -2,7 +2,7 @@
 import { loadConfig, type Config, type Loaded } from '../config/config.ts'
 import { formatConfigError, MISSING, type ConfigError } from '../config/errors.ts'
 import { NO_LEADING_SLASH } from '../config/pattern.ts'
-import type { Flags } from '../config/sources.ts'
+import { fileOf, type Flags } from '../config/sources.ts'
 import type { Host } from './host.ts'
 import { isNpmStart, serveCommand } from './invocation.ts'
 
@@ -12,12 +12,13 @@ const NPM_HINT = isNpmStart(process.env)
   ? 'With npm start, put -- before the flags, or npm does not pass them on.\n'
   : ''
 const FILE_HINT = 'To use a configuration file, pass --config FILE.\n'
+const IN_FILE_HINT = 'Or set upstream.url and routes in the configuration file.\n'
 const NEEDED = `The upstream URL and what to fence are required. To fence every write under the name of its worker's lock:
   ${START} --declare maintenance
 Or, to take each scope from the path:
   ${START} --scope '/jobs/{job:int}/**'
 To see the writes first, add --observe. It needs neither flag, and fences nothing.
-${FILE_HINT}${NPM_HINT}`
+`
 
 export interface SettingFlags extends Flags {
   readonly config?: string | undefined
@@ -51,13 +52,18 @@ export function loadStoreSettings(
     loaded = loadConfig({ file: config, env, flags: { ...any, ...flags } })
   }
   if (loaded.ok) return loaded.config
-  reportConfigErrors(host, loaded.errors)
+  reportConfigErrors(host, loaded.errors, config)
   return undefined
 }
 
 const MAX_SHOWN = 100
 
-export function reportConfigErrors(host: Host, errors: readonly ConfigError[]): void {
+/** `config` is the value of `--config`. */
+export function reportConfigErrors(
+  host: Host,
+  errors: readonly ConfigError[],
+  config?: string,
+): void {
   const number = errors.length === 1 ? 'an error' : `${errors.length} errors`
   host.fail('usage', `${number} in the configuration; nothing was started`)
   for (const error of errors.slice(0, MAX_SHOWN)) {
@@ -69,13 +75,16 @@ export function reportConfigErrors(host: Host, errors: readonly ConfigError[]): 
     const declare = notPath.from === '--scope' ? '--declare' : 'FENCING_PROXY_DECLARE'
     process.stderr.write(`For the name of a lock, use ${declare} instead.\n`)
   }
-  if (errors.some(isNeeded)) process.stderr.write(NEEDED)
+  if (!errors.some(isNeeded)) return
+  const hasFile = fileOf({ file: config, env: process.env }) !== undefined
+  process.stderr.write(`${NEEDED}${hasFile ? IN_FILE_HINT : FILE_HINT}${NPM_HINT}`)
 }
 
 /** Does not repeat the arguments, because one may be a URL with a password. */
-export function reportStrayArguments(host: Host): void {
+export function reportStrayArguments(host: Host, config: string | undefined): void {
   host.fail('usage', 'too many arguments for serve; each value needs its own flag, as in:')
-  process.stderr.write(`  ${START} --declare maintenance\n${FILE_HINT}${NPM_HINT}`)
+  const fileHint = config === undefined ? FILE_HINT : ''
+  process.stderr.write(`  ${START} --declare maintenance\n${fileHint}${NPM_HINT}`)
 }
 
 /**

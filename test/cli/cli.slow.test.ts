@@ -216,6 +216,22 @@ describe('wrong use', () => {
     }
   })
 
+  test('an empty file gets the advice to fill it, and not to pass --config', () => {
+    const file = join(directory, 'empty.yaml')
+    writeFileSync(file, '')
+    for (const command of ['serve', 'check']) {
+      const byFlag = run([command, '--config', file])
+      for (const { status, stderr } of [byFlag, run([command], { FENCING_PROXY_CONFIG: file })]) {
+        assert.equal(status, 2)
+        assert.match(stderr, /set upstream\.url and routes in the configuration file/)
+        assert.doesNotMatch(stderr, /--config FILE/)
+      }
+    }
+    const stray = run(['serve', '--config', file, 'extra'])
+    assert.match(stray.stderr, /too many arguments/)
+    assert.doesNotMatch(stray.stderr, /--config FILE/)
+  })
+
   test('a name in --scope gets --declare as advice, but another wrong pattern does not', () => {
     for (const command of ['serve', 'check']) {
       const args = [command, '--upstream', 'http://h']

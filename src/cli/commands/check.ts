@@ -26,7 +26,7 @@ export async function runCheck(
   }
   const loaded = loadSettings(flags)
   if (!loaded.ok) {
-    reportConfigErrors(host, loaded.errors)
+    reportConfigErrors(host, loaded.errors, flags.config)
     return
   }
   for (const warning of await checkWarnings(loaded.config)) host.say(sanitize(warning))

@@ -29,7 +29,7 @@ export async function runServe(
   flags: SettingFlags,
 ): Promise<void> {
   if (args.length > 0) {
-    reportStrayArguments(host)
+    reportStrayArguments(host, flags.config)
     return
   }
   const { hooks, exit } = host
@@ -37,7 +37,7 @@ export async function runServe(
   hooks.reload = () => (isReloadDue = true)
   const loaded = loadSettings(flags)
   if (!loaded.ok) {
-    reportConfigErrors(host, loaded.errors)
+    reportConfigErrors(host, loaded.errors, flags.config)
     return
   }
 
