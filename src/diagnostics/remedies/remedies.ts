@@ -34,6 +34,8 @@ interface RemedyValues extends Pick<Overview, 'launch' | 'leases' | 'upstream'> 
   readonly patterns: readonly string[] | undefined
   /** Whether any route lets its workers name their scopes. */
   readonly declares: boolean
+  /** Whether a write has ever worked, on any route. */
+  readonly hasWorked: boolean
 }
 
 type Remedy = (facts: RemedyValues) => Advice[]
@@ -45,9 +47,21 @@ export function remedyFor(cause: string, context: Context = {}): Advice[] {
   const { launch, leases = false, upstream = '', routes = [] } = overview ?? {}
   const patterns = routes.find((one) => one.route === route && one.declare)?.declare
   const declares = routes.some(({ declare }) => declare !== undefined)
+  const hasWorked = routes.some(({ lastSuccessAt }) => lastSuccessAt !== undefined)
   const remedy = REMEDIES.get(Number(cause) > 0 ? causeOfStatus(Number(cause)) : cause)
   if (remedy === undefined) return [{ what: `Read the responses that ${who} gets.` }]
-  return remedy({ who, request, scope, mark, patterns, declares, launch, leases, upstream })
+  return remedy({
+    who,
+    request,
+    scope,
+    mark,
+    patterns,
+    declares,
+    hasWorked,
+    launch,
+    leases,
+    upstream,
+  })
 }
 
 function causeOfStatus(status: number): string {
@@ -173,7 +187,13 @@ const OF_API: Readonly<Record<string, Remedy>> = {
   ],
   unreachable: () => [{ what: 'Repeat the failed writes, if their workers have not.' }],
   api_error: readApiLog,
-  reset: readApiLog,
+  // A server that expects TLS closes the connection when it gets plain HTTP.
+  reset: ({ upstream, hasWorked }) => {
+    if (hasWorked || !upstream.startsWith('http://')) return readApiLog()
+    const what =
+      'Does the API expect https? If so, begin upstream.url with https://. Otherwise check the log of the API.'
+    return [{ what }]
+  },
   timeout: readApiLog,
   timed_out: () => [
     {
