@@ -6,7 +6,7 @@
 import { mayRejectHost } from '../../http/headers.ts'
 import type { Overview } from '../views.ts'
 import { command, listFirst, readable } from '../words.ts'
-import { inSequence, type Advice } from './advice.ts'
+import { IN_FULL_STATUS, inSequence, type Advice } from './advice.ts'
 import { fileWithRoutes, moveIntoFile, nameHeaders, runCommand, storeCommand } from './commands.ts'
 
 /**
@@ -50,7 +50,7 @@ export function remedyFor(cause: string, context: Context = {}): Advice[] {
   const hasWorked = routes.some(({ lastSuccessAt }) => lastSuccessAt !== undefined)
   const remedy = REMEDIES.get(Number(cause) > 0 ? causeOfStatus(Number(cause)) : cause)
   if (remedy === undefined) return [{ what: `Read the responses that ${who} gets.` }]
-  return remedy({
+  const values = {
     who,
     request,
     scope,
@@ -61,7 +61,8 @@ export function remedyFor(cause: string, context: Context = {}): Advice[] {
     launch,
     leases,
     upstream,
-  })
+  }
+  return remedy(values).map((step, i) => ({ ...step, key: `${cause} ${i} ${route ?? ''}` }))
 }
 
 function causeOfStatus(status: number): string {
@@ -145,7 +146,7 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
   ],
   unmatched: ({ who }) => [
     {
-      what: `If the writes of ${who} are yours, correct their URL, or add a route: see "Notes" in status --verbose. ${KEEP_SCOPES}`,
+      what: `If the writes of ${who} are yours, correct their URL, or add a route: see "Notes"${IN_FULL_STATUS}. ${KEEP_SCOPES}`,
     },
   ],
   repeated: ({ who }) => [

@@ -6,7 +6,7 @@ import { groupBy } from '../../base/lists.ts'
 import type { Finding, Severity } from '../findings/finding.ts'
 import { kindOf } from '../findings/kinds.ts'
 import type { Described } from '../findings/wording.ts'
-import { firstRemedy, type Advice } from '../remedies/advice.ts'
+import { firstRemedy, IN_FULL_STATUS, type Advice } from '../remedies/advice.ts'
 import type { Overview } from '../views.ts'
 import { counted, type RichText } from '../words.ts'
 import { describeBasis, describeHealth, describeLostWork, type Headline } from './headline.ts'
@@ -51,12 +51,13 @@ export function describeStatus(overview: Overview, linksScopes = false): Status 
   const notes = findings.filter((one) => !isProblem(one))
   const advised = problems.filter((one) => !(linksScopes && 'scopes' in one))
   const top = withHeadline(describeAll(problems, overview), problems[0], overview)
+  const advice = problems.length === 0 ? top.headline.advice : adviceOn(advised, overview)
   return {
     ...top,
     routes: describeRoutes(overview.routes, FULL, now),
     names: describeNames(overview.names ?? [], FULL, now),
     notes: describeAll(notes, overview),
-    advice: problems.length === 0 ? top.headline.advice : adviceOn(advised, overview),
+    advice: advice.map((step) => ({ ...step, what: step.what.replace(IN_FULL_STATUS, '') })),
   }
 }
 

@@ -1,4 +1,4 @@
-import { createContext } from 'preact'
+import { createContext, type ComponentChildren } from 'preact'
 import { useContext, useState } from 'preact/hooks'
 import { withPlace } from '../place.ts'
 import type { Advice } from '../remedies/advice.ts'
@@ -9,15 +9,29 @@ import { splitAction, type Steps } from './steps.ts'
 export const Place = createContext<readonly string[]>([])
 
 /** The remedies under the headline. */
-export function Remedies({ steps: { first, general } }: { steps: Steps }) {
+export function Remedies({ steps: { first, general }, isOld }: { steps: Steps; isOld: boolean }) {
   if (first === undefined && general.length === 0) return null
-  return (
-    <section class="todo remedies">
+  const remedies = (
+    <>
       <h2>What to do{first && ` in ${readable(first.scope)}`}</h2>
       {first && <AdviceList advice={first.advice} />}
       {first && general.length > 0 && <h2>What else to do</h2>}
       {general.length > 0 && <AdviceList advice={general} />}
-    </section>
+    </>
+  )
+  return <section class="todo remedies">{isOld ? <Earlier>{remedies}</Earlier> : remedies}</section>
+}
+
+/**
+ * Hides steps while the proxy does not respond. The reader can still open them, because some
+ * remedies begin by stopping the proxy.
+ */
+export function Earlier({ children }: { children: ComponentChildren }) {
+  return (
+    <details class="earlier">
+      <summary>Earlier steps, which may no longer apply</summary>
+      {children}
+    </details>
   )
 }
 

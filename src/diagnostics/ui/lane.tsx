@@ -25,13 +25,14 @@ interface RowProps {
 }
 
 export function LaneRow({ lane, scale, now, isFirst }: RowProps) {
-  const { name, token = 'asks for the lease', isOwner, tookOver } = lane
+  const { name, token, isOwner, tookOver } = lane
   const { from, x } = scale
   return (
     <li class={isOwner ? 'owner' : undefined}>
       <div class="says">
         <p>
-          <b>{name}</b> <span class="token">{token}</span>{' '}
+          <b>{name}</b>{' '}
+          <span class="token">{token === undefined ? 'asks for the lease' : `token ${token}`}</span>{' '}
           {tookOver !== undefined && <span>took over {dayAndTime(tookOver, now)}</span>}
         </p>
         <Note lane={lane} now={now} />

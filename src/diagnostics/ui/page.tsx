@@ -12,7 +12,7 @@ import { follow, type Responses } from './live.ts'
 import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
 import { Sign } from './sign.tsx'
-import { Deployment, Detail, Statements } from './status.tsx'
+import { Deployment, Detail, Problems } from './status.tsx'
 import { stepsOf } from './steps.ts'
 import { second } from './time.ts'
 
@@ -73,6 +73,7 @@ function Page() {
     document.title = title === undefined ? 'fencing-proxy' : `${title} fencing-proxy`
   }, [title])
   const state = lost === undefined ? status?.headline.severity : 'unknown'
+  const isOld = lost !== undefined
   const name = chosen ?? responses?.name
   const found = responses?.scope
   const view = found === undefined || 'detail' in found ? undefined : found
@@ -92,7 +93,7 @@ function Page() {
         </p>
         <Search choose={(scope) => (location.hash = linkTo(scope))} />
       </header>
-      <main class={lost === undefined ? undefined : 'old'}>
+      <main class={isOld ? 'old' : undefined}>
         <section class="state">
           <div class={`headline ${state ?? ''}`}>
             {state !== undefined && <Sign state={state} />}
@@ -112,12 +113,12 @@ function Page() {
           </div>
           {lost === undefined && status && (
             <>
-              <Statements statements={status.problems} />
+              <Problems status={status} />
               <p class="basis">{status.basis}</p>
             </>
           )}
         </section>
-        {steps && <Remedies steps={steps} />}
+        {steps && <Remedies steps={steps} isOld={isOld} />}
         {!isAboutScopes && deployment}
         {responses && <Groups groups={groupScopes(responses.overview)} current={name} />}
         <article aria-labelledby="scope" hidden={name === undefined}>
@@ -125,7 +126,14 @@ function Page() {
             {name !== undefined && readable(name, 200)}
           </h2>
           {responses && found && steps && responses.name === name && now !== undefined && (
-            <Scope key={name} found={found} overview={responses.overview} now={now} steps={steps} />
+            <Scope
+              key={name}
+              found={found}
+              overview={responses.overview}
+              now={now}
+              steps={steps}
+              isOld={isOld}
+            />
           )}
         </article>
         {isAboutScopes && deployment}

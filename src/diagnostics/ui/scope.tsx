@@ -3,7 +3,7 @@ import { diagnosisOf } from '../diagnosis/diagnosis.ts'
 import { scopeSettingsOf } from '../diagnosis/situation.ts'
 import { describeScopeStatus } from '../status/of-scope.ts'
 import { command } from '../words.ts'
-import { AdviceList, Command } from './advice.tsx'
+import { AdviceList, Command, Earlier } from './advice.tsx'
 import { History } from './history.tsx'
 import { remainingSteps, type Steps } from './steps.ts'
 import { Text } from './text.tsx'
@@ -16,15 +16,23 @@ interface ScopeProps {
   readonly now: number
   /** What the page prints under its headline. */
   readonly steps: Steps
+  /** Whether the proxy has stopped responding. */
+  readonly isOld: boolean
 }
 
 /** The diagnosis of one scope. */
-export function Scope({ found, overview, now, steps }: ScopeProps) {
+export function Scope({ found, overview, now, steps, isOld }: ScopeProps) {
   if ('detail' in found) return <p class="verdict">{found.detail}</p>
   const settings = scopeSettingsOf(overview)
   const { mark, verdict, lanes, advice } = diagnosisOf(found, settings, now, overview)
   const all = describeScopeStatus(found, advice, overview).advice
   const remaining = remainingSteps(found.scope, all, steps)
+  const ownSteps = remaining.length > 0 && (
+    <>
+      <h3>What to do in this scope</h3>
+      <AdviceList advice={remaining} />
+    </>
+  )
   return (
     <>
       <p class="say">{mark}</p>
@@ -33,13 +41,8 @@ export function Scope({ found, overview, now, steps }: ScopeProps) {
       </p>
       <Timeline lanes={lanes} now={now} />
       <section class="todo">
-        {remaining.length > 0 && (
-          <>
-            <h3>What to do in this scope</h3>
-            <AdviceList advice={remaining} />
-          </>
-        )}
-        {remaining.length < all.length && <p>See the steps at the top of the page.</p>}
+        {isOld && ownSteps ? <Earlier>{ownSteps}</Earlier> : ownSteps}
+        {!isOld && remaining.length < all.length && <p>See the steps at the top of the page.</p>}
         <div class="terminal">
           In a terminal <Command command={command('show', found.scope)} />
         </div>

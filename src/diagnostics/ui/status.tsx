@@ -1,17 +1,19 @@
 /** The findings, and the table of routes. */
 import { NAME_COLUMNS, REFUSAL_COLUMNS, type RouteLines } from '../status/table.ts'
-import type { Statement, Status } from '../status/status.ts'
+import type { Status } from '../status/status.ts'
 import { AdviceList } from './advice.tsx'
 import { Sign } from './sign.tsx'
 import { Table } from './text.tsx'
 
-export function Statements({ statements }: { statements: readonly Statement[] }) {
-  return statements.map(({ severity, title, text, detail }, i) => (
+/** The findings under the headline. Leaves out a title that repeats the one directly above it. */
+export function Problems({ status: { headline, problems } }: { status: Status }) {
+  const titlesAbove = [headline, ...problems].map(({ title }) => title)
+  return problems.map(({ severity, title, text, detail }, i) => (
     <div key={i} class="finding">
       <Sign state={severity} />
       <div>
         <p>
-          <b>{title}</b> {text}
+          {(title !== titlesAbove[i] || text === '') && <b>{title}</b>} {text}
         </p>
         <Detail text={detail} />
       </div>

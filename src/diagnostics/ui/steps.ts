@@ -46,13 +46,15 @@ export function remainingSteps(
 }
 
 /**
- * Removes the remedies that are already printed, each as a whole. One step with the same text is
- * enough for a match, because the senders and commands of a finding cover all scopes.
+ * Removes the remedies that are already printed, each as a whole. One step with the same text or key
+ * is enough for a match, because the senders and commands of a finding cover all scopes.
  */
 function without(advice: readonly Advice[], printed: readonly Advice[]): Advice[] {
   if (advice.length === 0) return []
   const remedy = firstRemedy(advice)
-  const isPrinted = remedy.some(({ what }) => printed.some((step) => step.what === what))
+  const isPrinted = remedy.some(({ what, key }) =>
+    printed.some((step) => step.what === what || (key !== undefined && step.key === key)),
+  )
   return [...(isPrinted ? [] : remedy), ...without(advice.slice(remedy.length), printed)]
 }
 

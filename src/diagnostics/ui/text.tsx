@@ -7,7 +7,10 @@ interface TableProps {
   readonly rows: readonly RichText[]
 }
 
-/** A table that scrolls sideways if it is too wide, also by keyboard. Leaves out empty columns. */
+/**
+ * A table that scrolls sideways if it is too wide, also by keyboard. Leaves out empty columns. In a
+ * narrow space, page.css wraps each row instead, and labels its cells with `data-title`.
+ */
 export function Table({ label, columns, rows }: TableProps) {
   const shown = [...columns.entries()].filter(([i]) => rows.some((row) => row[i] !== ''))
   return (
@@ -25,8 +28,8 @@ export function Table({ label, columns, rows }: TableProps) {
         <tbody>
           {rows.map((row, key) => (
             <tr key={key}>
-              {shown.map(([i, { align }]) => (
-                <td key={i} class={align}>
+              {shown.map(([i, { title, align }]) => (
+                <td key={i} class={align} data-title={title}>
                   <Text words={[row[i] ?? '']} />
                 </td>
               ))}

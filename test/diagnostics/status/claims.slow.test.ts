@@ -164,7 +164,8 @@ describe('the short form', () => {
     const it = await stage(t)
     await it.repeat(12, 'POST /import', 51)
     assert.match((await it.run('status')).text, /see "Notes" in status --verbose/)
-    assert.match((await it.run('status --verbose')).text, /\nNotes\n.*\n.*first stop the workers/)
+    const { text } = await it.run('status --verbose')
+    assert.match(text, /\nNotes\n.*\n.*first stop the workers[^]*see "Notes"\./)
   })
 
   for (const observe of [true, false]) {

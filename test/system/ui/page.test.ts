@@ -104,6 +104,69 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     for (const action of bold) assert.doesNotMatch(action, /[.?] /)
   })
 
+  /** The page of a proxy whose last writes to /jobs/17 had a malformed token, or no route. */
+  async function openRefused(t: TestContext) {
+    const { port, adminPort } = await startProxy(t, (await startUpstream(t)).url)
+    const headers = { 'User-Agent': 'python-requests/2.31.0' }
+    const put = (path: string, token: string) =>
+      request(port, { method: 'PUT', path, token, headers })
+    await put('/jobs/17/state', '2')
+    for (let i = 0; i < 12; i++) await put('/jobs/17/state', 'abc')
+    await put('/job/17/state', '2')
+    const { page, end } = await visit(browser, `http://127.0.0.1:${adminPort}/#/jobs/17`)
+    t.after(end)
+    await page.locator('.history').getByText('write_refused').waitFor()
+    return page
+  }
+
+  test('prints a title once, if findings in a row share it', async (t) => {
+    const state = await (await openRefused(t)).locator('.state').innerText()
+    assert.match(state, /had a malformed token[^]*matched no route/)
+    assert.equal(state.match(/Writes are refused/g)?.length, 1)
+  })
+
+  test('does not repeat a remedy in the scope, even if it names the sender differently', async (t) => {
+    const page = await openRefused(t)
+    assert.match(await page.locator('.remedies').innerText(), /\(python.* a malformed token/)
+    assert.deepEqual(await page.locator('article .todo li').allTextContents(), [])
+  })
+
+  test("keeps a scope's remedy, if the same one under the headline is for another route", async (t) => {
+    const { port, adminPort } = await startProxy(t, (await startUpstream(t)).url, {
+      routes: [ROUTE, { ...ROUTE, path: '/files/{name}', scope: '/files/{name}' }],
+    })
+    const put = (path: string, token: string, agent: string) =>
+      request(port, { method: 'PUT', path, token, headers: { 'User-Agent': agent } })
+    await put('/jobs/17/state', '2', 'job')
+    await put('/jobs/17/state', 'abc', 'job')
+    for (let i = 0; i < 12; i++) await put('/files/a', 'abc', 'upload')
+    const { page, end } = await visit(browser, `http://127.0.0.1:${adminPort}/#/jobs/17`)
+    t.after(end)
+    await page.locator('.history').getByText('write_refused').waitFor()
+    assert.match(await page.locator('.remedies').innerText(), /\(upload\).* a malformed token/)
+    assert.match(await page.locator('article .todo').innerText(), /a malformed token/)
+  })
+
+  test('refers to its own notes, and not to those of status', async (t) => {
+    const page = await openRefused(t)
+    assert.match(await page.locator('.remedies').innerText(), /see "Notes"\./)
+    assert.match(await page.locator('.notes').innerText(), /without a route/)
+  })
+
+  test('cuts off no cell of a table in a narrow window, and labels each value', async (t) => {
+    const page = await openRefused(t)
+    const cutOff = (cells: string) => `[...document.querySelectorAll('${cells}')]
+      .filter((cell) => cell.getBoundingClientRect().right > cell.closest('.rows').getBoundingClientRect().right + 1)
+      .map((cell) => cell.textContent)`
+    await page.setViewportSize(PHONE)
+    assert.deepEqual(await page.evaluate(cutOff('.rows td')), [])
+    assert.match(await page.locator('.history').ariaSnapshot(), /WHO 127\.0\.0\.1/)
+    assert.match(await page.locator('.route').first().ariaSnapshot(), /SENDER 127\.0\.0\.1/)
+    // Beside the list of scopes, the history has little more room than on a phone.
+    await page.setViewportSize({ ...PHONE, width: 830 })
+    assert.deepEqual(await page.evaluate(cutOff('.history td')), [])
+  })
+
   test('keeps the steps for a blocked scope under the headline, and others in their scope', async (t) => {
     const { page } = await open(t, { hash: `#${BLOCKED.scope}` })
     await page.locator('article .todo').waitFor()
@@ -236,7 +299,7 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     }
     assert.match(
       (await page.locator('.plot').textContent()) ?? '',
-      /worker-a 1 took over 11 Jan 01:00:00/,
+      /worker-a token 1 took over 11 Jan 01:00:00/,
     )
   })
 
@@ -270,6 +333,26 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     t.after(() => stop(again))
     await page.getByText('All is well.').waitFor()
     assert.equal(await title.textContent(), 'All is well.')
+  })
+
+  test('hides its steps while the proxy is silent, and shows them again at a click', async (t) => {
+    const { page, server, port, said } = await open(t, { hash: `#${SILENT.scope}` })
+    const steps = page.locator('.todo li:visible')
+    await page.locator('article .todo li').first().waitFor()
+    const before = await steps.allTextContents()
+    await stop(server)
+    await page.getByText('No response since').waitFor()
+    assert.deepEqual(await steps.allTextContents(), [])
+    assert.doesNotMatch(await page.locator('main').innerText(), /What to do|See the steps/)
+    assert.deepEqual(await barriers(page), [])
+
+    for (const summary of await page.getByText('Earlier steps').all()) await summary.click()
+    assert.deepEqual(await steps.allTextContents(), before)
+
+    const again = serverOf(said).listen(port, '127.0.0.1')
+    t.after(() => stop(again))
+    await page.getByText('Earlier steps').first().waitFor({ state: 'detached' })
+    assert.deepEqual(await steps.allTextContents(), before)
   })
 
   test('stops polling while it is hidden', async (t) => {
