@@ -146,7 +146,7 @@ export const REFUSALS = {
     status: 503,
     title: 'The fence is unavailable at the moment',
     detail:
-      'The token could not be recorded durably, or the proxy is stopping. Nothing was forwarded. Try again.',
+      'The store could not record the token, or the proxy is stopping. Nothing was forwarded. Try again.',
     retryAfter: 1,
     history: 'write_refused',
     log: 'write_refused',
@@ -303,7 +303,7 @@ const PROBLEMS = {
   'lease-unavailable': {
     status: 503,
     title: 'Leases cannot be recorded at the moment',
-    detail: 'The change could not be recorded durably, or the proxy is stopping. Try again.',
+    detail: 'The store could not record the change, or the proxy is stopping. Try again.',
     retryAfter: 1,
   },
   stopping: {
