@@ -302,8 +302,8 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
  * Sends the head without waiting for the body, which may come much later, or never. If a reused
  * connection is reset before the head, curl and Java send the request again.
  *
- * A possible refusal is held until its body begins or breaks off. `Outcomes` needs that body, and
- * `curl -f` would exit at the head, before the run knows of a loss.
+ * A possible refusal with a length is held until its body begins or breaks off. `Outcomes` needs
+ * that body, and `curl -f` would exit at the head, before the run knows of a loss.
  */
 function passHead(response: http.IncomingMessage, res: http.ServerResponse): void {
   const { statusCode: status = 0, headers } = response

@@ -161,6 +161,13 @@ func (l *Lease) Do(req *http.Request) (*http.Response, error) {
 		if err := shared.setAsBody(req); err != nil {
 			return nil, err
 		}
+	} else if ok && req.ContentLength > 0 && isRegular(file) {
+		// net/http would read and discard the rest of the file, which may be the next parts.
+		req = req.Clone(req.Context())
+		req.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.LimitReader(file, req.ContentLength), file}
 	}
 	canResend := req.Body == nil || req.Body == http.NoBody || req.GetBody != nil
 	for {
@@ -390,6 +397,11 @@ func sleep(ctx context.Context, d time.Duration) bool {
 }
 
 // Files as request bodies. By itself, net/http sends them chunked, and only once.
+
+func isRegular(file fs.File) bool {
+	info, err := file.Stat()
+	return err == nil && info.Mode().IsRegular()
+}
 
 // isMeasurable reports whether fileContent can find the length of file in little memory.
 func isMeasurable(file fs.File) bool {

@@ -100,7 +100,7 @@ class Lease:
         The whole response is held in memory.
 
         `body` is bytes, text, or an open file, which is sent from its current position.
-        With a Content-Length, only that part of a plain binary file is read and sent.
+        With a Content-Length, only that many bytes of a plain binary file are read and sent.
 
         Warning: a pipe or another stream is sent only once, and chunked unless you give
         its Content-Length. Some APIs, such as Django on gunicorn, read a chunked body

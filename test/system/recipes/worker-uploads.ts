@@ -289,6 +289,13 @@ const OPEN_FILES: Cases = {
     overwrite,
   ),
   'sends all of a small file in parts': sendsInParts(3, 200_000),
+  async 'sends all of a large file in parts, if none is refused'(t, start) {
+    const content = randomBytes(3 * 600_000)
+    const FILE = await file(content)(t)
+    const { port, seen } = await startStandIn(t, status(200))
+    await succeeds(start(port, { FILE, LENGTH: '600000', PARTS: 'true' }))
+    assertContent(bodiesOf(seen.work).join(''), content)
+  },
   "sends a pipe with the caller's length only once": streams(pipe(SMALL), SMALL, OWN_LENGTH),
   'sends gzip from a pipe only once': streams(pipe(gzipSync(SMALL)), SMALL, GZIP),
 }
