@@ -77,7 +77,8 @@ describe("run's watchdog", { timeout: 120_000, skip: process.platform !== 'linux
     const { url } = await startFence(t)
     const command = 'echo $(readlink /proc/$$/fd/[1-9]?); sleep 300'
     const run = startRun(t, url, GRACE, command, { NODE_EXTRA_CA_CERTS: file })
-    assert.doesNotMatch(await run.firstLine(), /socket:|ca\.pem/)
+    // Any child of Node inherits ca.pem itself, if the thread that reads it has not finished yet.
+    assert.doesNotMatch(await run.firstLine(), /socket:/)
     await kill(run)
   })
 
