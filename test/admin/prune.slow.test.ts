@@ -27,9 +27,8 @@ const HOUR_MS = 3_600_000
 /** A proxy whose jobs 1 to 5 wrote with the tokens 10 to 50, two hours ago. */
 async function afterFiveJobs(t: TestContext, overrides: Overrides = {}) {
   const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
-  const realNow = Date.now
-  const clock = { offsetMs: -2 * HOUR_MS }
-  t.mock.method(Date, 'now', () => realNow() + clock.offsetMs)
+  const clock = { now: Date.now, offsetMs: -2 * HOUR_MS }
+  t.mock.method(Date, 'now', () => clock.now() + clock.offsetMs)
   const histories: History[] = []
   const openHistory: Builders['history'] = (settings) => {
     const history = WITHOUT_THREADS.history(settings)
@@ -110,6 +109,9 @@ test('observed writes count as uses', async (t) => {
 
 test('reads every page of a history, and says if it is short or has left out entries', async (t) => {
   const { clock, send, prune, history } = await afterFiveJobs(t)
+  // The rate limit counts in fixed windows of the clock, so no window may end within a loop.
+  const stoppedAt = clock.now()
+  clock.now = () => stoppedAt
   const note = (scope: string, token: number) =>
     history().note({ event: 'write', scope, token: BigInt(token) as Token })
   note('/jobs/3', 30)

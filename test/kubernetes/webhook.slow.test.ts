@@ -8,6 +8,7 @@ import https from 'node:https'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import tls from 'node:tls'
+import { fileURLToPath } from 'node:url'
 import { parse } from 'yaml'
 import { injectManifests } from './texts.ts'
 import type { Pod } from '../../src/kubernetes/model/pod.ts'
@@ -33,6 +34,8 @@ import {
   type Parts,
 } from './inject/samples.ts'
 import { CLI } from '../support/built.ts'
+
+const PATIENT_WEBHOOK = fileURLToPath(new URL('patient-webhook.js', import.meta.url))
 
 interface CertificateFiles {
   readonly cert: string
@@ -659,15 +662,7 @@ test(
   async (t) => {
     const { cert, key } = await makeCertificate(await temporaryFolder(t), 'webhook')
     const port = await freePort()
-    const flags = [
-      '--image=x:1',
-      '--tls-cert',
-      cert,
-      '--tls-key',
-      key,
-      `--listen=127.0.0.1:${port}`,
-    ]
-    const child = spawn(process.execPath, [CLI, 'inject', 'serve', ...flags])
+    const child = spawn(process.execPath, [PATIENT_WEBHOOK, String(port), cert, key])
     t.after(() => child.kill('SIGKILL'))
     let log = ''
     child.stdout.on('data', (chunk: Buffer) => (log += chunk.toString()))
