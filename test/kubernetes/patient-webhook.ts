@@ -12,4 +12,4 @@ await startWebhook(
   { listen, certificate: { cert, key }, injector: INJECTOR, requestTimeoutMs: 120_000 },
   createLog('info', process.stdout),
 )
-console.log('"started"')
+process.stdout.write('"started"\n')
