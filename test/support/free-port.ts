@@ -19,7 +19,7 @@ export async function freePort(): Promise<number> {
 /**
  * Keeps other test processes from choosing the port until this one ends. On Linux, an abstract socket is such a lock.
  */
-function reserve(port: number): Promise<boolean> {
+export function reserve(port: number): Promise<boolean> {
   if (process.platform !== 'linux') return Promise.resolve(true)
   return new Promise((resolve) => {
     const lock = net.createServer().once('error', () => resolve(false))

@@ -1,11 +1,10 @@
 import { fork, spawn, type ChildProcess } from 'node:child_process'
 import { randomInt } from 'node:crypto'
-import { createSocket } from 'node:dgram'
 import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import { constants, setPriority, tmpdir } from 'node:os'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { canListenOn } from '../../support/free-port.ts'
+import { canListenOn, reserve } from '../../support/free-port.ts'
 import { holdsWithin } from '../../support/poll.ts'
 
 /** Everything that must not outlive this program. */
@@ -117,24 +116,16 @@ export async function kill(child: ChildProcess): Promise<void> {
 
 /**
  * Reserves a port until this process ends, even while nobody listens on it. The port is outside the
- * range that the system takes for connections. Runs side by side reserve different ports: each holds
- * the UDP port of the same number, only for this purpose. So the port does not depend on the seed.
+ * range that the system takes for connections. It shares the lock of `freePort`, so no other test or run
+ * takes the port during a fault. So the port does not depend on the seed.
  */
 export async function reservePort(): Promise<number> {
   const [firstGiven = 0] = rangeOfConnections()
   const end = firstGiven > 20_000 ? firstGiven : 32_768
   for (;;) {
     const port = randomInt(end - 12_000, end)
-    if ((await hold(port)) && (await canListenOn(port))) return port
+    if ((await reserve(port)) && (await canListenOn(port))) return port
   }
-}
-
-function hold(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = createSocket('udp4').unref()
-    socket.once('error', () => socket.close(() => resolve(false)))
-    socket.bind({ port, address: '127.0.0.1', exclusive: true }, () => resolve(true))
-  })
 }
 
 function rangeOfConnections(): number[] {
