@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { execFile, execFileSync, spawn, type ChildProcess } from 'node:child_process'
+import { createHash, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { chownSync, readdirSync, readFileSync } from 'node:fs'
-import { appendFile, chmod, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { chownSync, existsSync, readdirSync, readFileSync } from 'node:fs'
+import { appendFile, chmod, mkdir, mkdtemp, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { promisify } from 'node:util'
@@ -12,6 +13,7 @@ import { freePort } from '../../free-port.ts'
 import { until, type Lifetime } from '../../harness.ts'
 import { lacking } from '../../needs.ts'
 import { isStopped } from '../../stopped.ts'
+import { CACHE } from '../../tools.ts'
 import { POSTGRES_BIN } from './programs.ts'
 
 export const PSQL = path.join(POSTGRES_BIN, 'psql')
@@ -57,9 +59,28 @@ export async function startPostgres(
   settings: Record<string, string> = {},
 ): Promise<PostgresServer> {
   const folder = await newFolder()
-  const cluster = ['-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C']
-  await run('initdb', ['-D', folder, ...cluster, '--no-sync'])
+  await initialize(folder)
   return startIn(t, folder, settings)
+}
+
+/** `initdb` costs a second of CPU time. So its result is cached, and later servers get a copy. */
+async function initialize(folder: string): Promise<void> {
+  const options = ['-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C', '--no-sync']
+  const { ctimeMs } = await stat(path.join(POSTGRES_BIN, 'initdb'))
+  const key = JSON.stringify([POSTGRES_BIN, ctimeMs, options])
+  const hash = createHash('sha256').update(key).digest('hex').slice(0, 12)
+  const cached = path.join(CACHE, `initdb-${hash}.tar`)
+  const tar = (...args: string[]) => promisify(execFile)('tar', ['-C', folder, ...args])
+  if (existsSync(cached)) {
+    await tar('-xf', cached)
+    return
+  }
+  await run('initdb', ['-D', folder, ...options])
+  await mkdir(CACHE, { recursive: true })
+  // Rename, so that no other test reads an incomplete archive.
+  const incomplete = `${cached}.${randomUUID()}`
+  await tar('-cf', incomplete, '.')
+  await rename(incomplete, cached)
 }
 
 async function startIn(
