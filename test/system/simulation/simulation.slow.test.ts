@@ -5,7 +5,7 @@ import { simulate, simulateFindings } from '../../simulation/program/command.ts'
 import { DEFECTS } from '../../simulation/program/defects.ts'
 import { DEFECTS as DEFECTS_IN_FINDINGS } from '../../simulation/program/findings/defects.ts'
 import { FOUND_DEFECTS, FOUND_DEFECTS_IN_FINDINGS } from '../../support/simulation/seeds.ts'
-import { IS_FULL_RUN } from '../../support/full-run.ts'
+import { IS_FULL_RUN, LONG_ROUND } from '../../support/full-run.ts'
 
 test('fixed seeds break no rule, and a seed has the same history in any process', async () => {
   const [count, repeated] = IS_FULL_RUN ? [110, 15] : [20, 3]
@@ -20,7 +20,7 @@ test('fixed seeds break no rule, and a seed has the same history in any process'
   assert.deepEqual(digestsIn(again.output), digests.slice(-repeated).reverse())
 })
 
-describe('the simulation finds a proxy with the defect', () => {
+describe('the simulation finds a proxy with the defect', { skip: LONG_ROUND }, () => {
   for (const defect of Object.keys(DEFECTS)) {
     test(defect, async () => {
       // If the code changes the histories, a later seed finds it.
@@ -46,14 +46,18 @@ describe('the simulation finds a proxy with the defect', () => {
   }
 })
 
-describe('the claims about the findings fail for a proxy with the defect', () => {
-  for (const defect of Object.keys(DEFECTS_IN_FINDINGS)) {
-    test(defect, async () => {
-      const seed = String(FOUND_DEFECTS_IN_FINDINGS[defect] ?? 1)
-      const { code, output } = await simulateFindings('--defect', defect, '--seed', seed)
-      assert.equal(code, 1, output)
-      assert.match(output, /^Seed \d+ breaks the claim: (?!the program does not fail)/m)
-      assert.match(output, new RegExp(`--seed \\d+ --steps [\\d,]+ --defect ${defect} --trace`))
-    })
-  }
-})
+describe(
+  'the claims about the findings fail for a proxy with the defect',
+  { skip: LONG_ROUND },
+  () => {
+    for (const defect of Object.keys(DEFECTS_IN_FINDINGS)) {
+      test(defect, async () => {
+        const seed = String(FOUND_DEFECTS_IN_FINDINGS[defect] ?? 1)
+        const { code, output } = await simulateFindings('--defect', defect, '--seed', seed)
+        assert.equal(code, 1, output)
+        assert.match(output, /^Seed \d+ breaks the claim: (?!the program does not fail)/m)
+        assert.match(output, new RegExp(`--seed \\d+ --steps [\\d,]+ --defect ${defect} --trace`))
+      })
+    }
+  },
+)

@@ -29,6 +29,7 @@ import { ignore, leasesIn, marksIn } from '../../support/stores/migration.ts'
 import { releasedSchema } from '../../stores/postgres/released.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
 import { QUIET, raise, terms, token } from '../../support/stores/session.ts'
+import { LONG_ROUND } from '../../support/full-run.ts'
 import { lackingHistory } from '../../support/releases.ts'
 
 interface Scenario {
@@ -224,7 +225,7 @@ describe('in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
     test(`${name} can be killed after any request`, (t) => search(t, at(postgres.url), scenario))
   }
 
-  test('a merge can be killed after any request', async (t) => {
+  test('a merge can be killed after any request', { skip: LONG_ROUND }, async (t) => {
     await postgres.sql('CREATE DATABASE intended')
     await search(t, at(`${postgres.url}?dbname=intended`), async (_, schema) => {
       const source = at(postgres.url).open(schema)

@@ -16,6 +16,7 @@ import { EXTERNAL, GRANTED, join } from '../../../support/stores/maintenance.ts'
 import { leasesIn, marksIn } from '../../../support/stores/migration.ts'
 import { QUIET, raise, terms, token } from '../../../support/stores/session.ts'
 import { createFaultyDisk, noFaultyDisk } from '../../../support/faults/disk.ts'
+import { LONG_ROUND } from '../../../support/full-run.ts'
 import { startUpstream, temporaryFolder, write } from '../../../support/harness.ts'
 import { startProgram } from '../../../support/program.ts'
 import { lackingHistory, releasedCli } from '../../../support/releases.ts'
@@ -121,6 +122,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   },
   'a restore of a damaged store, with another in the root of the volume': {
     command: 'restore',
+    skip: LONG_ROUND,
     async prepare(_, volume) {
       damage(volume)
       await fill(path.join(volume, 'fence.db'))
@@ -129,6 +131,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   },
   'a merge': {
     command: 'open',
+    skip: LONG_ROUND,
     async prepare(_, volume) {
       rmSync(path.join(volume, STORE))
       await fill(path.join(volume, 'fence.db'))
