@@ -116,14 +116,7 @@ const SQLITE = [
   [4, 'f419e0c'],
   [4, '469c08e'],
   [5, '1beb8d5'],
-  [6, '70fe8ff'],
-  [6, '9f8180e'],
-  [6, 'c92f462'],
-  [6, '85e58d5'],
-  [6, '3107613'],
-  [6, '72849e7'],
-  [6, '1d4d0ba'],
-  [6, '49596c7'],
+  ...releasesToTest(REPLICA_RELEASES).map((release) => [6, release] as const),
 ] as const
 
 for (const [version, commit] of SQLITE) {

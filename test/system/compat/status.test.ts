@@ -1,4 +1,4 @@
-/** `status` and `show` of 0.3.0 and 0.4.0 against this build, and the other way round, in states that they lack. */
+/** `status` and `show` of the releases since 0.3.0 against this build, and the other way round, in states that they lack. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import path from 'node:path'
@@ -15,9 +15,9 @@ import { CLI } from '../../support/built.ts'
 import { selfSigned } from '../../support/certificate.ts'
 import { request, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
-import { lackingHistory, releasedCli } from '../../support/releases.ts'
+import { lackingHistory, releasedCli, RELEASES } from '../../support/releases.ts'
 import { isReady } from '../replicas/fleet.ts'
-import { releasesToTest } from '../../support/full-run.ts'
+import { lackingRelease, releasesToTest } from '../../support/full-run.ts'
 
 const DECLARING = { routes: [{ path: '/**', declare: ['backup', 'report'] }] }
 const OBSERVING = { routes: [{ path: '/**', declare: ['backup'], mode: 'observe' as const }] }
@@ -59,18 +59,14 @@ async function countWrites(proxy: Started): Promise<number | undefined> {
 }
 
 describe('beside 0.3.0 and later releases', { skip: lackingHistory() }, async () => {
-  const RELEASES = {
-    '0.3.0': await releasedCli('85e58d5'),
-    '0.4.0': await releasedCli('3107613'),
-    '0.5.0': await releasedCli('72849e7'),
-    '0.6.0': await releasedCli('1d4d0ba'),
-    '0.7.0': await releasedCli('49596c7'),
-  }
+  const releases = new Map<string, string>()
+  for (const release of releasesToTest(RELEASES.slice(RELEASES.indexOf('85e58d5'))))
+    releases.set(release, await releasedCli(release))
 
   test('the releases report a failing name of this build, and do not blame its route', async (t) => {
     const proxy = await (await deploy(t, DECLARING))(CLI)
     await failUnderOneName(proxy)
-    for (const cli of Object.values(RELEASES)) {
+    for (const cli of releases.values()) {
       assert.match(await read(proxy, 'status', cli), /(under the name|writes of) backup.*500/)
       assert.match(await read(proxy, 'show backup', cli), /backup/)
     }
@@ -79,10 +75,11 @@ describe('beside 0.3.0 and later releases', { skip: lackingHistory() }, async ()
   test('the releases report an API that rejects all observed writes of this build', async (t) => {
     const proxy = await (await deploy(t, OBSERVING))(CLI)
     await rejectAll(proxy)
-    for (const cli of Object.values(RELEASES)) assert.match(await read(proxy, 'status', cli), /403/)
+    for (const cli of releases.values()) assert.match(await read(proxy, 'status', cli), /403/)
   })
 
-  test('the releases report a condition that only this build has', async (t) => {
+  const skip = lackingRelease('85e58d5') || lackingRelease('3107613')
+  test('0.3.0 and 0.4.0 report a condition that they lack', { skip }, async (t) => {
     const folder = await temporaryFolder(t)
     const { file, cert: ca } = await selfSigned(folder, 'IP:127.0.0.1')
     const settings = { tls: { cert: file, key: path.join(folder, 'tls.key'), clientCa: file } }
@@ -92,12 +89,13 @@ describe('beside 0.3.0 and later releases', { skip: lackingHistory() }, async ()
       await once(socket, 'close').catch(() => undefined)
     }
     await expectConditions(proxy, 'warning handshake_failed')
-    assert.match(await read(proxy, 'status', RELEASES['0.4.0']), /had no certificate[^]*clientCa/)
-    // It has no conditions at all.
-    assert.match((await command(proxy, 'status', RELEASES['0.3.0'])).output, /reports condition/)
+    const [v030, v040] = [await releasedCli('85e58d5'), await releasedCli('3107613')]
+    assert.match(await read(proxy, 'status', v040), /had no certificate[^]*clientCa/)
+    // 0.3.0 has no conditions at all.
+    assert.match((await command(proxy, 'status', v030)).output, /reports condition/)
   })
 
-  for (const [release, cli] of releasesToTest(Object.entries(RELEASES))) {
+  for (const [release, cli] of releases) {
     test(`this build explains a proxy of ${release}, which opens its records`, async (t) => {
       const [start, folder] = [await deploy(t, DECLARING), await temporaryFolder(t)]
       for (const [i, build] of [CLI, cli, CLI].entries()) {

@@ -6,7 +6,7 @@ import { assertCommand, command, historyWritten, stop } from '../../support/cli/
 import { request, startUpstream, temporaryFolder, write } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
 import { lackingHistory, releasedCli, RELEASES, REPLICA_RELEASES } from '../../support/releases.ts'
-import { releasesToTest } from '../../support/full-run.ts'
+import { lackingRelease, releasesToTest } from '../../support/full-run.ts'
 
 const NO_HISTORY = lackingHistory()
 
@@ -32,7 +32,7 @@ for (const release of releasesToTest(REPLICA_RELEASES)) {
 
 test(
   '0.2.0 opens a history with records, explains its entries, and leaves the records alone',
-  { skip: NO_HISTORY },
+  { skip: lackingRelease('c92f462') },
   async (t) => {
     const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
     const cli = await releasedCli('c92f462')

@@ -1,4 +1,4 @@
-/** `prune --below` beside the last release, and beside workers with real locks. */
+/** `prune --below` beside 0.3.0, and beside workers with real locks. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { FileSettings } from '../../../src/config/config.ts'
@@ -7,10 +7,11 @@ import { assertCommand, command, stop } from '../../support/cli/operator.ts'
 import { NO_ETCD, startEtcd } from '../../support/stores/etcd/server.ts'
 import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
-import { lackingHistory, releasedCli } from '../../support/releases.ts'
+import { lackingRelease } from '../../support/full-run.ts'
+import { releasedCli } from '../../support/releases.ts'
 import { overEach, startFleet } from './fleet.ts'
 
-const NO_HISTORY = lackingHistory()
+const NO_RELEASE = lackingRelease('85e58d5')
 
 const routes: FileSettings['routes'] = [
   { path: '/jobs/{job}/result', scope: '/jobs/{job}', repeat: 'once' },
@@ -48,7 +49,7 @@ async function assertFloorCounts(proxy: Started): Promise<void> {
 
 test(
   '0.3.0 refuses --below, and honours the floor of a pruned SQLite store',
-  { skip: NO_HISTORY },
+  { skip: NO_RELEASE },
   async (t) => {
     const cli = await releasedCli('85e58d5')
     const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
@@ -78,7 +79,7 @@ test(
 overEach(1, (server) => {
   test(
     'the history of a replica of 0.3.0 counts, and that replica honours the floor',
-    { skip: NO_HISTORY },
+    { skip: NO_RELEASE },
     async (t) => {
       const cli = await releasedCli('85e58d5')
       const fleet = await startFleet(t, server())

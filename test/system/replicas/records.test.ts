@@ -14,7 +14,8 @@ import {
   write,
 } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
-import { lackingHistory, releasedCli } from '../../support/releases.ts'
+import { lackingRelease } from '../../support/full-run.ts'
+import { releasedCli } from '../../support/releases.ts'
 import { overEach, startFleet } from './fleet.ts'
 
 const settings = { routes: [{ path: '/**', declare: ['a', 'b'] }] }
@@ -40,7 +41,7 @@ async function kindsOf(proxy: Started): Promise<string> {
   return replicas.length === 1 ? problems.map(({ kind }) => kind).join() : 'alone'
 }
 
-describe('beside 0.3.0', { skip: lackingHistory() }, async () => {
+describe('beside 0.3.0', { skip: lackingRelease('85e58d5') }, async () => {
   const cli = await releasedCli('85e58d5')
 
   test('0.3.0 and this build open each other’s records whole', async (t) => {

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { request, until, write } from '../../support/harness.ts'
 import type { Started } from '../../support/program.ts'
-import { lackingHistory, releasedCli } from '../../support/releases.ts'
+import { lackingRelease } from '../../support/full-run.ts'
+import { releasedCli } from '../../support/releases.ts'
 import { overEach, startFleet } from './fleet.ts'
 
 const declaring = (...declare: string[]) => ({ routes: [{ path: '/**', declare }] })
@@ -14,7 +15,7 @@ async function writeAs({ port }: Started, name: string, path = '/state'): Promis
 overEach(1, (server) => {
   test(
     'a further name disturbs no write, and releases no 0.5.0 replica that waits for a rename',
-    { skip: lackingHistory() },
+    { skip: lackingRelease('72849e7') },
     async (t) => {
       const fleet = await startFleet(t, server())
       const appended = declaring('backup', 'report')

@@ -8,20 +8,28 @@ import type { TestContext } from 'node:test'
 import { FencingClient } from '../../../src/client/client.ts'
 import { CLI } from '../../support/built.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
-import { releasedCli } from '../../support/releases.ts'
+import { isInThisRun } from '../../support/full-run.ts'
+import { releasedCli, type Release } from '../../support/releases.ts'
 
-/** The program of each build, by its name in the table, oldest first. */
-export const programs = async () => ({
-  '0.3.0': await releasedCli('85e58d5'),
-  '0.4.0': await releasedCli('3107613'),
-  '0.5.0': await releasedCli('72849e7'),
-  '0.6.0': await releasedCli('1d4d0ba'),
-  '0.7.0': await releasedCli('49596c7'),
-  new: CLI,
+export type Build = Release | 'new'
+
+export const cliOf = async (build: Build) => (build === 'new' ? CLI : releasedCli(build))
+
+/** In the order of the table's outcomes. */
+export const ALL_CLIENTS = ['curl', 'fetch', 'run 0.3.0', 'run 0.4.0', 'run new'] as const
+export type ClientName = (typeof ALL_CLIENTS)[number]
+
+const OLD_RUNS: Partial<Record<ClientName, Release>> = {
+  'run 0.3.0': '85e58d5',
+  'run 0.4.0': '3107613',
+}
+
+export const buildOf = (client: ClientName): Build => OLD_RUNS[client] ?? 'new'
+
+export const CLIENTS = ALL_CLIENTS.filter((client) => {
+  const build = buildOf(client)
+  return build === 'new' || isInThisRun(build)
 })
-
-export const CLIENTS = ['curl', 'fetch', 'run 0.3.0', 'run 0.4.0', 'run new'] as const
-export type ClientName = (typeof CLIENTS)[number]
 
 /** The token of every client, if the proxy has no leases. */
 export const TOKEN = 2
@@ -58,8 +66,7 @@ export async function startClient(
   const scope = `/jobs/${CLIENTS.indexOf(name)}`
   const target = `${scope}/${ask.name}`
   if (name !== 'curl' && name !== 'fetch') {
-    const builds = await programs()
-    const cli = builds[name.slice('run '.length) as keyof typeof builds]
+    const cli = await cliOf(buildOf(name))
     const ownership = hasLeases ? ['--ttl', '5m'] : ['--token', `${TOKEN}`]
     const run = [process.execPath, cli, 'run', '--url', url, '--scope', scope, ...ownership, '--']
     return { scope, ...(await startCurl(t, run, [`{url}${target}`], ask)) }

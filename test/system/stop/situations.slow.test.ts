@@ -1,20 +1,20 @@
 /**
- * What a restart does to requests. Each situation runs against the last release and this build,
- * with five clients each. What a release completes, this build must complete, unless the situation
- * lists that client in `conflicts`.
+ * What a restart does to requests. Each situation runs against this build, with several clients.
+ * What a release completes, this build must complete, unless the situation lists that client in
+ * `conflicts`. So if any other client is expected to fail, the last release runs too.
  *
- * `STOP_RELEASES=all` adds the releases since 0.3.0. Their results are needed only after a change
- * to the table, because `expected` fixes the results of this build.
+ * `STOP_RELEASES=all` runs all releases since 0.3.0 in every situation. Their results are needed only
+ * after a change to the table, because `expected` fixes the results of this build.
  */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { describe, test } from 'node:test'
+import { before, describe, test } from 'node:test'
 import { promisify } from 'node:util'
 import { CLI } from '../../support/built.ts'
 import { lacking } from '../../support/needs.ts'
 import { NGINX_FILES, NGINX_PACKAGES } from '../../support/nginx.ts'
-import { lackingHistory } from '../../support/releases.ts'
-import { CLIENTS, programs, type ClientName } from './clients.ts'
+import { LAST_RELEASE, lackingHistory, RELEASES } from '../../support/releases.ts'
+import { ALL_CLIENTS, buildOf, CLIENTS, cliOf, type Build, type ClientName } from './clients.ts'
 import { prepareRestart } from './restart.ts'
 import type { Circumstances, Outcome, Restart, Setup } from './restart.ts'
 
@@ -26,8 +26,8 @@ const SETUPS = {
 } satisfies Record<string, Setup>
 
 interface Situation extends Circumstances {
-  readonly play: (it: Restart, cli: string) => Promise<void>
-  /** With this build, for each of `CLIENTS`. One outcome stands for all. */
+  readonly play: (it: Restart, build: Build) => Promise<void>
+  /** With this build, for each of `ALL_CLIENTS`. One outcome stands for all. */
   readonly expected: Partial<Record<keyof typeof SETUPS, Outcome | readonly Outcome[]>>
   /** The clients that a release may complete, at the risk of cutting them off. */
   readonly conflicts?: readonly ClientName[]
@@ -67,21 +67,22 @@ async function sendDuringStop(it: Restart, afterMs: number, forMs: number): Prom
 }
 
 /** How long to wait for clients that the stop should serve. 0.4.0 serves none, so its `run` waits for the restart. */
-const patienceWith = async (cli: string) => (cli === (await programs())['0.4.0'] ? 2_000 : 50_000)
+const patienceWith = (build: Build) => (build === '3107613' ? 2_000 : 50_000)
 
-async function sendBesideFeed(it: Restart, cli: string): Promise<void> {
+async function sendBesideFeed(it: Restart, build: Build): Promise<void> {
   await it.openFeed()
-  await sendDuringStop(it, GRACE_MS, await patienceWith(cli))
+  await sendDuringStop(it, GRACE_MS, patienceWith(build))
 }
 
 /** The API never ends the clients' reads. */
 const ENDLESS_READ = {
   shutdownTimeout: '14s',
-  async play(it: Restart, cli: string) {
+  async play(it: Restart, build: Build) {
     it.send()
     await it.whenAtApi()
     await it.stop()
-    if (cli === CLI) assert.ok((await it.stopMs()) < 13_000, 'the stop has used all of its time')
+    if (build === 'new')
+      assert.ok((await it.stopMs()) < 13_000, 'the stop has used all of its time')
   },
 }
 
@@ -184,14 +185,14 @@ const SITUATIONS: Record<string, Situation> = {
 
   'a new write, and a new run, beside a slow write': {
     ask: WRITE,
-    async play(it, cli) {
+    async play(it, build) {
       await it.holdWrite()
       await it.stop()
       await it.after(GRACE_MS)
-      const run = [cli, 'run', '--url', it.url, '--scope', '/jobs/new', '--', 'true']
-      if (cli === CLI) await promisify(execFile)(process.execPath, run)
+      const run = [CLI, 'run', '--url', it.url, '--scope', '/jobs/new', '--', 'true']
+      if (build === 'new') await promisify(execFile)(process.execPath, run)
       it.send()
-      await it.whenEnded(await patienceWith(cli))
+      await it.whenEnded(patienceWith(build))
       it.api.release()
     },
     expected: { 'with leases': 'done' },
@@ -268,28 +269,38 @@ const SITUATIONS: Record<string, Situation> = {
 const skip =
   lackingHistory() || lacking([...NGINX_FILES, '/usr/bin/curl'], `${NGINX_PACKAGES} curl`)
 
-describe('during a restart,', { skip }, async () => {
-  const everyBuild = Object.entries(await programs())
-  const builds = process.env['STOP_RELEASES'] === 'all' ? everyBuild : everyBuild.slice(-2)
+function releasesToCompare(canDoBetter: boolean): readonly Build[] {
+  if (process.env['STOP_RELEASES'] === 'all') return RELEASES.slice(RELEASES.indexOf('85e58d5'))
+  return canDoBetter ? [LAST_RELEASE] : []
+}
+
+describe('during a restart,', { skip }, () => {
+  // The first build of a release must not count against a situation's time.
+  before(() => Promise.all([...releasesToCompare(true), ...CLIENTS.map(buildOf)].map(cliOf)))
 
   for (const [name, situation] of Object.entries(SITUATIONS)) {
     for (const [setup, outcomes] of Object.entries(situation.expected)) {
+      const outcomeOf = (client: ClientName) =>
+        typeof outcomes === 'string' ? outcomes : outcomes[ALL_CLIENTS.indexOf(client)]
+      const compared = CLIENTS.filter((client) => situation.conflicts?.includes(client) !== true)
+      const releases = releasesToCompare(compared.some((client) => outcomeOf(client) !== 'done'))
+
       test(`${name}: ${setup}`, { timeout: 180_000 }, async (t) => {
-        const outcomesWith = async ([build, cli]: [string, string]) => {
+        const outcomesWith = async (build: Build) => {
+          const cli = await cliOf(build)
           const it = await prepareRestart(t, cli, SETUPS[setup as keyof typeof SETUPS], situation)
-          await situation.play(it, cli)
+          await situation.play(it, build)
           const found = await it.outcomes()
           t.diagnostic(`${build}: ${Object.values(found).join(' ')}`)
           return found
         }
-        const all = await Promise.all(builds.map(outcomesWith))
+        const all = await Promise.all([...releases, 'new' as const].map(outcomesWith))
         const now = all.at(-1) ?? assert.fail()
-        const expected = CLIENTS.map((client, i) => {
-          if (client === situation.mayComplete && now[client] === 'done') return 'done'
-          return typeof outcomes === 'string' ? outcomes : outcomes[i]
-        })
+        const expected = CLIENTS.map((client) =>
+          client === situation.mayComplete && now[client] === 'done' ? 'done' : outcomeOf(client),
+        )
         assert.deepEqual(Object.values(now), expected)
-        for (const client of CLIENTS.filter((one) => situation.conflicts?.includes(one) !== true))
+        for (const client of compared)
           if (all.some((found) => found[client] === 'done')) assert.equal(now[client], 'done')
       })
     }

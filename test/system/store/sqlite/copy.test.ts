@@ -8,7 +8,8 @@ import { startPostgres, WITHOUT_POSTGRES } from '../../../support/stores/postgre
 import { CLI } from '../../../support/built.ts'
 import { startUpstream, temporaryFolder, until, write } from '../../../support/harness.ts'
 import { runProgram, startProgram } from '../../../support/program.ts'
-import { lackingHistory, releasedCli } from '../../../support/releases.ts'
+import { lackingRelease } from '../../../support/full-run.ts'
+import { releasedCli } from '../../../support/releases.ts'
 
 const MISMATCHED = /fence\.db and .*fence\.db-wal do not belong together/
 
@@ -44,13 +45,14 @@ async function assertStartRefused(t: TestContext, url: string, folder: string): 
 }
 
 const BUILDS = {
-  'this build': () => Promise.resolve(CLI),
-  '0.3.0': () => releasedCli('85e58d5'),
-  '05c7c57': () => releasedCli('05c7c57'),
-}
+  'this build': undefined,
+  '0.3.0': '85e58d5',
+  '05c7c57': '05c7c57',
+} as const
 
-for (const [name, build] of Object.entries(BUILDS)) {
-  const skip = name !== 'this build' && lackingHistory()
+for (const [name, release] of Object.entries(BUILDS)) {
+  const skip = release !== undefined && lackingRelease(release)
+  const build = async () => (release === undefined ? CLI : releasedCli(release))
   test(
     `a directory of ${name} that was copied again after the stop is refused`,
     { skip },
@@ -99,7 +101,7 @@ test('reset and store migrate refuse it too', { skip: WITHOUT_POSTGRES }, async 
 
 test(
   'a store opens whole when this build and 0.3.0 take turns, and crash or stop',
-  { skip: lackingHistory() },
+  { skip: lackingRelease('85e58d5') },
   async (t) => {
     const { url } = await startUpstream(t)
     const folder = await temporaryFolder(t)
