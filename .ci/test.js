@@ -71,6 +71,9 @@ const isCoverage = tier === 'coverage'
 if (!(tier in COMMANDS || isCoverage) || options.includes('--help')) refuse(USAGE)
 if (!/^\d+$/.test(process.env.TEST_SEED ?? '1')) refuse('TEST_SEED must be a whole number.')
 
+// From Node 22 on, the test processes then share their compiled modules. That would make coverage less exact.
+if (!isCoverage) process.env.NODE_COMPILE_CACHE ??= path.resolve('build/compile-cache')
+
 if (args.includes('--watch')) await watch()
 else process.exitCode = (await runTier()) ? 0 : 1
 
