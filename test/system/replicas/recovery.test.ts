@@ -73,7 +73,10 @@ overEach(3, (server) => {
       const releases = await Promise.all(releasesToTest(REPLICA_RELEASES).map(releasedCli))
       const store = server().store('paused')
       const fleet = await startFleet(t, { store: () => store })
-      const replicas = await Promise.all([CLI, ...releases].map((cli) => fleet.join({}, cli)))
+      // With the fleet's short sessionTtl, a busy machine could end a session during a write.
+      const replicas = await Promise.all(
+        [CLI, ...releases].map((cli) => fleet.join({ store }, cli)),
+      )
       for (const replica of replicas) assert.equal(await verdict(replica, '41'), 200)
       for (const { child } of replicas) child.kill('SIGSTOP')
       const { status, stderr } = await resume(t, store)
