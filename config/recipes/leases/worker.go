@@ -4,6 +4,7 @@
 package main
 
 import (
+	"archive/zip"
 	"bytes"
 	"context"
 	"crypto/rand"
@@ -410,13 +411,13 @@ func isMeasurable(file fs.File) bool {
 	return err == nil && info.Mode().IsRegular() && (isPlain || info.Size() <= maxBytesInMemory)
 }
 
-// limited returns a reader of the next length bytes of file. A whole member of an archive gets no
-// limit, because its checksum is verified only at EOF. A file that can seek keeps the limit,
-// because it may grow.
+// limited returns a reader of the next length bytes of file. A whole zip member gets no limit,
+// because its checksum is verified only at EOF. Any other file keeps the limit, because it may grow.
 func limited(file fs.File, length int64) io.Reader {
-	_, canSeek := file.(io.Seeker)
-	if info, err := file.Stat(); err == nil && info.Size() == length && !canSeek {
-		return file
+	if info, err := file.Stat(); err == nil && info.Size() == length {
+		if _, isMember := info.Sys().(*zip.FileHeader); isMember {
+			return file
+		}
 	}
 	return io.LimitReader(file, length)
 }

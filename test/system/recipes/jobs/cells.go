@@ -65,6 +65,9 @@ func open(how, path string) io.Reader {
 		return file
 	case "growing":
 		return &growing{File: file, Seeker: file, path: path}
+	case "wrapped":
+		// Like a wrapper that reports progress, this hides Seek.
+		return struct{ fs.File }{&growing{File: file, path: path}}
 	case "text":
 		return strings.NewReader(string(must(io.ReadAll(file))))
 	case "gzip":
