@@ -1,5 +1,6 @@
 /** Gathers the evidence for `GET /overview`, from the store, the history and all replicas. */
 import { NIGHTLY_MS } from '../../base/duration.ts'
+import { unique } from '../../base/lists.ts'
 import { version } from '../../base/version.ts'
 import { formatUpstream } from '../../config/config.ts'
 import { longestWaitMs } from '../../config/settle.ts'
@@ -10,7 +11,7 @@ import {
   type HistoryEvent,
 } from '../../diagnostics/history/history.ts'
 import { LEASE_ENDS, TAKES_OVER } from '../../diagnostics/diagnosis/entries.ts'
-import { highMarkOf, suspectsIn } from '../../diagnostics/diagnosis/high-mark.ts'
+import { farBehindIn, highMarkOf, suspectsIn } from '../../diagnostics/diagnosis/high-mark.ts'
 import { conclude } from '../../diagnostics/findings/conclude.ts'
 import type { Evidence, ReplicaReport } from '../../diagnostics/findings/evidence.ts'
 import { listDeclaredNames } from '../../diagnostics/findings/topics/names.ts'
@@ -186,7 +187,9 @@ async function viewBusy(
     .slice(0, MOST_BUSY)
     .map(([scope]) => scope)
   const unresolved = stale.filter((entry) => !resets.some((reset) => isUndoneBy(entry, reset)))
-  const suspects = suspectsIn([...unresolved, ...owners]).slice(0, MAX_SUSPECTS)
+  const entries = [...unresolved, ...owners]
+  const likely = suspectsIn(entries)
+  const suspects = unique([...likely, ...farBehindIn(entries)]).slice(0, MAX_SUSPECTS)
   const [waiting, suspected] = await Promise.all([
     viewScopes(context, longest, ENTRIES),
     suspects.length === 0 ? [] : viewScopes(context, suspects, SUSPECT_ENTRIES),
@@ -196,5 +199,8 @@ async function viewBusy(
   const room = MOST_BUSY - tooHigh.filter(({ scope }) => !longest.includes(scope)).length
   const views = [...waiting.slice(0, room), ...tooHigh]
   const busy = [...new Map(views.map((view) => [view.scope, view])).values()]
-  return { busy, suspects: suspected }
+  // `classifyStale` assumes that a suspect's mark fell in a reset. A loss lowers marks too, so it
+  // must not get the scopes with only ordinary late writes.
+  const isSuspect = (view: ScopeView) => likely.includes(view.scope) || tooHigh.includes(view)
+  return { busy, suspects: suspected.filter(isSuspect) }
 }

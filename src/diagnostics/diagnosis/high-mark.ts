@@ -146,18 +146,24 @@ export function resetOf({ history, mark }: ScopeView): HistoryEntry | undefined 
 export function suspectsIn(entries: readonly HistoryEntry[]): string[] {
   const scopes = [...groupsByKey(entries, ({ scope }) => scope)]
   const rising = scopes.filter(([, history]) => risingTokensIn(history) !== undefined)
-  const refusals = scopes.flatMap(([scope, history]) =>
+  const outlying = scopes.filter(([, history]) =>
+    refusalsIn(history).some(({ mark, token }) => isOutlier(mark, token)),
+  )
+  return unique([...rising, ...outlying].flatMap(([scope]) => scope ?? []))
+}
+
+/**
+ * Selects further scopes to examine, because the entries contain too few tokens of a nightly job to
+ * show that they rise. A former owner can be far behind too, but seldom by half of the mark, as a
+ * restarted counter is. So those scopes come first.
+ */
+export function farBehindIn(entries: readonly HistoryEntry[]): string[] {
+  const refusals = [...groupsByKey(entries, ({ scope }) => scope)].flatMap(([scope, history]) =>
     refusalsIn(history).map(({ mark, token }) => ({ scope, mark, token })),
   )
-  const outlying = refusals.filter(({ mark, token }) => isOutlier(mark, token))
-  // The entries contain too few tokens of a nightly job to show that they rise. A former owner can
-  // be far behind too, but seldom by half of the mark, as a restarted counter is.
   const far = refusals.filter(({ mark, token }) => mark - token > NEAR_STEPS)
   const belowHalf = far.filter(({ mark, token }) => mark > 2n * token)
-  return unique([
-    ...rising.flatMap(([scope]) => scope ?? []),
-    ...[...outlying, ...belowHalf, ...far].flatMap(({ scope }) => scope ?? []),
-  ])
+  return unique([...belowHalf, ...far].flatMap(({ scope }) => scope ?? []))
 }
 
 /** Whether the mark is too far above the token for both to come from one counter. */

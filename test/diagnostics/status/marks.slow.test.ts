@@ -1,6 +1,7 @@
 /** What `status` and `show` say about a mark that shuts the owners out. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
+import { rename } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { test, type TestContext } from 'node:test'
 import { groupScopes } from '../../../src/diagnostics/diagnosis/summary.ts'
@@ -177,4 +178,22 @@ test('a nightly job whose counter has gone back by less than half is found, unti
   await it.expect('action mark_too_high')
   it.pass(27 * HOUR)
   await it.expect()
+})
+
+test('a late write is still reported after a loss has lowered the mark', async (t) => {
+  const it = await stage(t, {}, OBSERVE)
+  await send(it, [100])
+  await it.run(`backup ${it.data}/backup.db`)
+  await send(it, [150])
+  it.pass(2 * HOUR)
+  await send(it, [150, 100])
+  await it.restart(undefined, undefined, () =>
+    rename(`${it.data}/backup.db`, `${it.data}/fence.db`),
+  )
+  await it.expect(
+    'action marks_lost',
+    'action stale_forwarded',
+    'warning not_enforcing',
+    'warning settling_after_restart',
+  )
 })
