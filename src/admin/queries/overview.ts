@@ -199,8 +199,7 @@ async function viewBusy(
   const room = MOST_BUSY - tooHigh.filter(({ scope }) => !longest.includes(scope)).length
   const views = [...waiting.slice(0, room), ...tooHigh]
   const busy = [...new Map(views.map((view) => [view.scope, view])).values()]
-  // `classifyStale` assumes that a suspect's mark fell in a reset. A loss lowers marks too, so it
-  // must not get the scopes with only ordinary late writes.
-  const isSuspect = (view: ScopeView) => likely.includes(view.scope) || tooHigh.includes(view)
-  return { busy, suspects: suspected.filter(isSuspect) }
+  // A suspect can make `classifyStale` hide late writes, also of other scopes. So it gets only the
+  // likely ones.
+  return { busy, suspects: suspected.filter(({ scope }) => likely.includes(scope)) }
 }

@@ -197,3 +197,19 @@ test('a late write is still reported after a loss has lowered the mark', async (
     'warning settling_after_restart',
   )
 })
+
+for (const { name, newer, hoursAgo } of [
+  { name: 'far below its mark', newer: 9_000, hoursAgo: 1 },
+  { name: 'of the day before', newer: 4, hoursAgo: 30 },
+]) {
+  test(`a nightly job's high mark does not hide another scope's late write ${name}`, async (t) => {
+    const it = await stage(t, {}, OBSERVE)
+    await send(it, [400, 1])
+    it.pass(27 * HOUR)
+    await send(it, [2])
+    await send(it, [3, newer, 3], 18)
+    it.pass(hoursAgo * HOUR)
+    await send(it, [3])
+    await it.expect('action mark_too_high', 'action stale_forwarded', 'warning not_enforcing')
+  })
+}
