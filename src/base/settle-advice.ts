@@ -12,7 +12,7 @@ export const SAFE_SETTLE =
  * because that would also spread a shorter time or list.
  */
 export const KEEP_WAITS =
-  'If these routes lengthen settle or add to settleAfter, keep the longest time and all statuses. Count a missing settle as the time of upstream.responseTimeout, or of fence.settle if you have set a time there.'
+  'If these routes lengthen settle or add to settleAfter, keep the longest time and all statuses. Count a missing settle as the time of upstream.responseTimeout (at least 5 seconds), or of fence.settle if you have set a time there.'
 
 /** To append to advice that puts another route before `route`. Empty if no wait would be lost. */
 export function keepWaitsOf(route: { settle?: unknown; settleAfter?: unknown }): string {
