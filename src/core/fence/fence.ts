@@ -159,8 +159,7 @@ export class Fence implements PeerHooks {
   async returnToken({ scope, spentBy }: Write): Promise<void> {
     if (spentBy === undefined) return
     forgetSpending(this.#marks.get(scope), spentBy)
-    const stored = this.#replica.returnToken(scope, spentBy)
-    await within(this.#clock, this.#settings().commitTimeoutMs, stored)
+    await this.#waitForStore(this.#replica.returnToken(scope, spentBy))
   }
 
   /** Deletes the presence in every idle scope. No write may be decided afterwards. */
@@ -219,18 +218,32 @@ export class Fence implements PeerHooks {
   }
 
   /**
-   * Decides writes that have waited for a commit. If `mark` is undefined, no token was ever issued
-   * for the scope.
+   * Decides writes that have waited for a commit, and gives back a token that none of them uses. If
+   * `mark` is undefined, no token was ever issued for the scope.
    */
   #decideAll(
     writes: readonly PendingWrite[],
     mark: KnownMark | undefined,
     spending?: Spending,
   ): void {
+    const busy: PendingWrite['resolve'][] = []
     for (const { write, mode, resolve } of writes) {
-      if (mark === undefined) resolve({ verdict: 'unissued', highest: undefined })
-      else resolve(this.#compare(write, mode, mark, spending))
+      const decision: Decision =
+        mark === undefined
+          ? { verdict: 'unissued', highest: undefined }
+          : this.#compare(write, mode, mark, spending)
+      if (spending !== undefined && write.once && decision.verdict === 'busy') busy.push(resolve)
+      else resolve(decision)
     }
+    if (spending === undefined) return
+    const returned = spending.returnIfUnused(mark)
+    // The client may retry at once at another replica, which must not find the token spent.
+    for (const resolve of busy)
+      void this.#waitForStore(returned).then(() => resolve({ verdict: 'busy' }))
+  }
+
+  #waitForStore(stored: Promise<void>): Promise<boolean> {
+    return within(this.#clock, this.#settings().commitTimeoutMs, stored)
   }
 
   // The commits
@@ -326,7 +339,6 @@ export class Fence implements PeerHooks {
     spending?.committed(raised)
     const decidable = takeOut(writes, (pending) => canDecide(pending, mark, raise))
     this.#decideAll(decidable, mark, spending)
-    spending?.returnIfUnused(mark)
   }
 
   /**

@@ -77,10 +77,10 @@ export class Spending {
 
   /**
    * Gives the token back if it was spent, but no write has used it. The write may have timed out,
-   * or its client may have disconnected.
+   * or its client may have disconnected. Resolves like `Replica.returnToken`.
    */
-  returnIfUnused(mark: KnownMark | undefined): void {
+  async returnIfUnused(mark: KnownMark | undefined): Promise<void> {
     if (this.#hasSucceeded && mark?.spentBy !== this.id)
-      void this.#replica.returnToken(this.#scope, this.id)
+      await this.#replica.returnToken(this.#scope, this.id)
   }
 }

@@ -33,6 +33,7 @@ export interface Setup {
   readonly shutdownTimeout?: number
   readonly buffer?: string
   readonly maxConnections?: number
+  readonly maxWaiting?: number
   /** They come before the route of the jobs. */
   readonly routes?: readonly object[]
 }
@@ -107,12 +108,12 @@ export class Deployment {
     await this.machine.sleep(100)
   }
 
-  /** From now on, the store needs `ms` for each commit that raises a mark. */
-  slowRaises(ms: number): void {
+  /** From now on, the store needs `ms` for each commit that raises a mark, or returns a token. */
+  slowCommits(kind: 'raises' | 'returns', ms: number): void {
     const { store } = this.cluster
     const commit = store.commit.bind(store)
     store.commit = async (next) => {
-      if (next.raises.length > 0) await this.machine.sleep(ms)
+      if (next[kind].length > 0) await this.machine.sleep(ms)
       return commit(next)
     }
   }
@@ -246,7 +247,12 @@ export class Deployment {
         maxConnections,
       },
       store: isShared === true ? etcd : undefined,
-      fence: { settle: text(settle), takeoverTimeout: text(takeoverTimeout), buffer },
+      fence: {
+        maxWaiting: this.#setup.maxWaiting,
+        settle: text(settle),
+        takeoverTimeout: text(takeoverTimeout),
+        buffer,
+      },
       leases: hasLeases && { defaultTtl: text(ttl) },
       routes: [...routes, { path: '/jobs/{job:int}/**' }],
     }

@@ -20,7 +20,37 @@ async function beginFirstAttempt(it: Deployment) {
   return { older, retryAt }
 }
 
+/** A write spends its token, but too many writes wait. The store needs `returnMs` to give it back. */
+async function refuseAsBusy(it: Deployment, returnMs: number) {
+  void it.write((await it.own()).token, { afterMs: 3_000 }, {}, it.leader)
+  await it.machine.sleep(100)
+  const { token } = await it.own()
+  void it.write(token)
+  await it.machine.sleep(500)
+  it.slowCommits('returns', returnMs)
+  assert.equal((await it.write(token, {}, RESULT)).result, 'busy')
+  return token
+}
+
 export const ONCE: Scenarios = {
+  'a write that finds too many waiting can be retried at once at another replica': {
+    setup: { ...setup, maxWaiting: 1 },
+    async play(it) {
+      const token = await refuseAsBusy(it, 300)
+      assert.equal((await it.write(token, {}, RESULT, it.survivor)).result, 'accepted')
+      assert.equal((await it.write(token, {}, RESULT)).result, 'repeated')
+    },
+  },
+
+  'a write that finds too many waiting is refused even if the store hangs': {
+    setup: { ...setup, maxWaiting: 1, takeoverTimeout: 5, sessionTtl: 60 },
+    async play(it) {
+      const began = it.machine.now
+      await refuseAsBusy(it, 100_000)
+      assert.ok(it.machine.now - began < 10_000)
+    },
+  },
+
   'a token that was given back passes at another replica, which had seen it spent': {
     setup,
     async play(it) {
@@ -38,7 +68,7 @@ export const ONCE: Scenarios = {
       async play(it) {
         const { retryAt } = await beginFirstAttempt(it)
         await it.machine.sleep(850)
-        it.slowRaises(300)
+        it.slowCommits('raises', 300)
         assert.equal(await retryAt(it.carrier), 'accepted')
         assert.equal(await retryAt(it.survivor), 'repeated')
       },

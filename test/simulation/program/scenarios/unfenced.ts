@@ -29,7 +29,7 @@ export const UNFENCED: Scenarios = {
     setup: { routes: [{ path: '/watched', declare: ['/items/{item}'], mode: 'observe' }] },
     async play(it) {
       // Each of these writes fills one commit.
-      it.slowRaises(500)
+      it.slowCommits('raises', 500)
       for (let write = 0; write < 12; write++) {
         const scopes = Array.from(
           { length: it.cluster.store.maxChanges },
