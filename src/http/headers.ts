@@ -72,6 +72,11 @@ export class RequestHeaders {
     return this.#oddNames.find((odd) => BARE_FRAMING_NAMES.has(bareName(odd)))
   }
 
+  /** Whether a name is empty or has a space. Node's parser refuses every other invalid name. */
+  get hasInvalidName(): boolean {
+    return this.#oddNames.some((odd) => odd === '' || odd.includes(' '))
+  }
+
   /** The headers that `Connection` lists, in lower case. They are hop-by-hop (RFC 9110, 7.6.1). */
   get connectionOptions(): ReadonlySet<string> {
     return (this.#connectionOptions ??= connectionOptions(this.all('connection')))

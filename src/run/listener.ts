@@ -6,6 +6,7 @@ import type { AddressInfo, Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { codeOf, messageOf } from '../base/errors.ts'
 import { pause } from '../client/timers.ts'
+import { RequestHeaders } from '../http/headers.ts'
 import { EXIT, RunError } from './exit.ts'
 import type { Forwarder } from './forwarder.ts'
 import { MAX_HEADER_BYTES, isAmong, refuse, splitUrl } from './messages.ts'
@@ -56,6 +57,9 @@ export async function listen(
     }
     if (!admitted.has(req.socket)) {
       refuse(to, 403, 'This URL serves only the processes of the command that "run" has started.')
+    } else if (new RequestHeaders(req.rawHeaders).hasInvalidName) {
+      // Node before 20.19.2 reads such a name, but throws when it has to write one.
+      refuseAndSay(400, 'a request', 'A header name must not be empty or have a space.')
     } else if (req.method === 'CONNECT') {
       const detail = 'A token cannot be added inside a tunnel. Send the request to FENCING_URL.'
       refuseAndSay(405, 'a CONNECT request', detail)

@@ -54,3 +54,26 @@ test('other headers may have odd names', () => {
     assert.equal(check(name, '1').kind, 'none', name)
   }
 })
+
+// Only the parser of Node 20.19.0 and 20.19.1 passes on what the following tests refuse.
+
+test('a header name that is empty or has a space is refused, and is not quoted', () => {
+  for (const name of ['', 'X-HTTP-Method-Override ', ' secret', 'a secret']) {
+    for (const value of ['PUT', 'a\x01']) {
+      assert.deepEqual(check(name, value), {
+        kind: 'refused',
+        problem: 'bad-request',
+        detail: 'Invalid header name: it is empty or has a space (RFC 9110, 5.1).',
+      })
+    }
+  }
+})
+
+test('a target with a tab or a form feed is refused, but not one that encodes them', () => {
+  const kindOf = (target: string) =>
+    checkHead('1.1', target, new RequestHeaders(['Host', 'api'])).kind
+  for (const target of ['/a?_met\thod=PUT', '/a\tb', '/a?b\f']) {
+    assert.equal(kindOf(target), 'refused', target)
+    assert.equal(kindOf(encodeURI(target)), 'none', target)
+  }
+})

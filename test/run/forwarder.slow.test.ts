@@ -51,6 +51,15 @@ describe('the local URL of a run', { timeout: 240_000, concurrency: 2 }, () => {
     }
   })
 
+  test('refuses a header name that is empty or has a space, and keeps serving', async (t) => {
+    const upstream = await startUpstream(t)
+    const { local } = await startIdleRun(t, upstream.url, TOKEN)
+    for (const header of ['A : 1', 'A B: 1', ': 1']) {
+      assert.match(await send(local, 'GET /', [header]), /^HTTP\/1.1 400/, header)
+    }
+    assert.match(await send(local, 'GET /'), /^HTTP\/1.1 200/)
+  })
+
   test('sends the whole body again, if a stop refuses an upload that it has not read', async (t) => {
     const lengths: number[] = []
     let attempts = 0

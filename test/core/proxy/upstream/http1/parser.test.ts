@@ -46,7 +46,6 @@ const RESPONSES: Record<string, string> = {
   'neither length nor chunks': `${OK}\r\nhello`,
   'neither length nor chunks, over a connection that is to be kept': `HTTP/1.0 200 OK\r\nConnection: keep-alive\r\n\r\nhello`,
   'the status 204': 'HTTP/1.1 204 No Content\r\n\r\n',
-  'the status 204 and a length': 'HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n',
   'the status 304 and a length': 'HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n',
   'an interim response before it': `HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n${OK}Content-Length: 5\r\n\r\nhello`,
   'a 100 before it': `HTTP/1.1 100 Continue\r\n\r\n${OK}Content-Length: 5\r\n\r\nhello`,
@@ -65,8 +64,6 @@ const RESPONSES: Record<string, string> = {
   'an empty line before it': `\r\n${OK}Content-Length: 5\r\n\r\nhello`,
   'a space before its first header': `${OK} X-A: 1\r\nContent-Length: 0\r\n\r\n`,
   'a folded header': `${OK}X-A: 1\r\n  2\r\nContent-Length: 0\r\n\r\n`,
-  'a space behind a name': `${OK}X-A : 1\r\nContent-Length: 0\r\n\r\n`,
-  'a header without a name': `${OK}: 1\r\nContent-Length: 0\r\n\r\n`,
   'a header without a colon': `${OK}X-A\r\nContent-Length: 0\r\n\r\n`,
   'a control character in a header': `${OK}X-A: a\x01b\r\nContent-Length: 0\r\n\r\n`,
   'a bare CR in a header': `${OK}X-A: a\rX-B: b\r\nContent-Length: 0\r\n\r\n`,
@@ -76,15 +73,29 @@ const RESPONSES: Record<string, string> = {
 
 describe('a response is read as by Node, at once and byte by byte, if it has', () => {
   for (const [name, bytes] of Object.entries(RESPONSES)) {
-    test(name, async (t) => {
-      const expected = await readByNode(t, bytes)
-      const input = Buffer.from(bytes, 'latin1')
-      assert.deepEqual(read([input]), expected)
-      const single = Array.from(input, (_, i) => input.subarray(i, i + 1))
-      assert.deepEqual(read(single), expected)
-    })
+    test(name, async (t) => assertRead(bytes, await readByNode(t, bytes)))
   }
 })
+
+describe('unlike in Node before 20.19.2', () => {
+  test('a 204 with a length has no body', () => {
+    const expected = { status: 204, phrase: 'None', headers: ['Content-Length', '5'], body: '' }
+    assertRead('HTTP/1.1 204 None\r\nContent-Length: 5\r\n\r\n', expected)
+  })
+
+  test('a header name that is empty or ends in a space is an error', () => {
+    assertRead(`${OK}: 1\r\nContent-Length: 0\r\n\r\n`, undefined)
+    assertRead(`${OK}X-A : 1\r\nContent-Length: 0\r\n\r\n`, undefined)
+  })
+})
+
+/** Reads a response at once, and byte by byte. */
+function assertRead(bytes: string, expected: HttpResponse | undefined): void {
+  const input = Buffer.from(bytes, 'latin1')
+  assert.deepEqual(read([input]), expected)
+  const single = Array.from(input, (_, i) => input.subarray(i, i + 1))
+  assert.deepEqual(read(single), expected)
+}
 
 /** What Node's client makes of it. Undefined if it reports an error, or no end. */
 async function readByNode(t: TestContext, bytes: string): Promise<HttpResponse | undefined> {
