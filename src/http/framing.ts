@@ -4,7 +4,7 @@
  * is checked strictly against RFC 9112, and the forwarded message is reframed.
  */
 import type { RequestHeaders } from './headers.ts'
-import { authorityOf } from './target.ts'
+import { NOT_VISIBLE_ASCII, authorityOf } from './target.ts'
 
 /** How the request body is delimited. */
 export type Framing =
@@ -49,13 +49,13 @@ export function checkHead(
       detail: `The request has more than ${MAX_HEADERS} headers.`,
     }
   }
-  // Node before 20.19.2 accepts these two. An upstream that strips the whitespace would see a
-  // method override that the fence has missed.
+  // Node before 20.19.2 accepts these two. An upstream that strips whitespace, which in Python
+  // includes the bytes 0x85 and 0xA0, would see a method override that the fence has missed.
   if (headers.hasInvalidName) {
     return bad('Invalid header name: it is empty or has a space (RFC 9110, 5.1).')
   }
-  if (TAB_OR_FORM_FEED.test(target)) {
-    return bad('The request target has a tab or a form feed (RFC 9112, 3.2).')
+  if (NOT_VISIBLE_ASCII.test(target)) {
+    return bad('The request target has control or 8-bit characters. Percent-encode it as UTF-8.')
   }
   for (let i = 1; i < headers.raw.length; i += 2) {
     // Obsolete line folding and stray control characters (RFC 9112, 5.2; RFC 9110, 5.5).
@@ -72,7 +72,6 @@ export function checkHead(
   return checkHost(httpVersion, target, headers) ?? checkFraming(httpVersion, headers)
 }
 
-const TAB_OR_FORM_FEED = /[\t\f]/
 const CONTROL = /[\0-\x08\x0a-\x1f\x7f]/
 // A name or address, with an optional port (RFC 9110, 7.2). Lists, users and paths do not match.
 const HOST = /^(?:[A-Za-z0-9._~-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]{0,5})?$/

@@ -162,7 +162,7 @@ const CONTROLS = ambiguous(
 )
 const ENCODED_TWICE = ambiguous('The path is percent-encoded twice. Encode it once.')
 
-const NOT_VISIBLE_ASCII = /[^\x21-\x7e]/
+export const NOT_VISIBLE_ASCII = /[^\x21-\x7e]/
 /** C0, DEL and C1. */
 const CONTROL = /[\u0000-\u001f\u007f-\u009f]/
 const ONLY_DOTS = /^[. ]+$/

@@ -69,10 +69,10 @@ test('a header name that is empty or has a space is refused, and is not quoted',
   }
 })
 
-test('a target with a tab or a form feed is refused, but not one that encodes them', () => {
+test('a target with control or 8-bit characters is refused, but not one that encodes them', () => {
   const kindOf = (target: string) =>
     checkHead('1.1', target, new RequestHeaders(['Host', 'api'])).kind
-  for (const target of ['/a?_met\thod=PUT', '/a\tb', '/a?b\f']) {
+  for (const target of ['/a?_met\thod=PUT', '/a?_method=PUT\xa0', '/a\tb', '/a?b\f']) {
     assert.equal(kindOf(target), 'refused', target)
     assert.equal(kindOf(encodeURI(target)), 'none', target)
   }
