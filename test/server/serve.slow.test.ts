@@ -507,7 +507,9 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
     assert.equal((await write(program.port, 41)).status, 409)
     program.child.kill('SIGUSR2')
     await failsWithMessage(program, /the thread of the store died, restart the process/)
-    const events = program.log().map(({ event }) => event)
+    // If writing the log takes a moment, the stop ends before the exit. It must not be clean.
+    const lines = program.log().filter(({ event, clean }) => event !== 'stopped' || clean !== false)
+    const events = lines.map(({ event }) => event)
     // Whatever else is still to be recorded fails.
     const others = events.filter((event) => event !== 'store_error')
     assert.deepEqual(others.slice(-2), ['stale_write', 'stopping'])
