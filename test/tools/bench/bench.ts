@@ -22,7 +22,7 @@ import { lackingPrograms, startUpstream } from './servers.ts'
 import { sharedStores } from './shared/shared.ts'
 
 const USAGE = `npm run bench -- [--quick] [--only PART] [--save]
-  --quick      a first look, only on the Node.js of this machine; a full run takes about an hour
+  --quick      a first look, only on the Node.js of this machine; a full run takes one to two hours
   --only PART  servers, declare, features, shared or prune
   --save       also write the main figures of ${SAVED_PARTS.join(', ')} to ${PAGE}
 `
@@ -30,7 +30,8 @@ const USAGE = `npm run bench -- [--quick] [--only PART] [--save]
 const FULL: Effort = {
   rounds: 10,
   seconds: 0.8,
-  warmUpSeconds: 6,
+  // On a 2 GHz Xeon, writes on Node 24 keep getting cheaper for about 11 s.
+  warmUpSeconds: 18,
   idleSeconds: 20,
   pauseSeconds: 120,
   transitionSeconds: 16,
