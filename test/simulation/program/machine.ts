@@ -81,6 +81,7 @@ export class Machine {
     }
     for (const server of this.servers.values()) server.close()
     await new Promise((resolve) => nextTurn(resolve))
+    freeParsers()
     process.off('uncaughtException', onError).off('unhandledRejection', onError)
   }
 
@@ -223,6 +224,21 @@ Object.assign(require('prom-client') as object, { collectDefaultMetrics: () => u
 
 // The network
 
+const openSockets = new Set<Socket>()
+
+const { freeParser } = require('node:_http_common') as {
+  freeParser: (parser: unknown, request: null, socket: Socket) => void
+}
+
+/**
+ * Node keeps the HTTP parser of an open connection in memory, and with it the whole history. Destroying the sockets
+ * would free it too, but would run the handlers of dead processes.
+ */
+function freeParsers(): void {
+  for (const socket of openSockets) freeParser(Reflect.get(socket, 'parser'), null, socket)
+  openSockets.clear()
+}
+
 /** One end of a connection. Packets arrive in order, and buffers have no limit. */
 class Socket extends Duplex {
   readonly remoteAddress = '127.0.0.1'
@@ -238,6 +254,7 @@ class Socket extends Duplex {
     super({ allowHalfOpen })
     this.owner = owner
     owner.sockets.add(this)
+    openSockets.add(this)
   }
 
   /** Calls `arrive` in the peer's process, after all earlier packets. */
@@ -292,6 +309,7 @@ class Socket extends Duplex {
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
     this.owner.sockets.delete(this)
+    openSockets.delete(this)
     this.sendFin()
     done(error)
   }
