@@ -2,14 +2,18 @@
 import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 
-export const simulate = (...args: string[]) => run('main.js', args)
+/** The full run of the tests exceeds this if finished histories stay in memory. */
+const HEAP_LIMIT = '--max-old-space-size=192'
 
-export const simulateFindings = (...args: string[]) => run('findings/main.js', args)
+export const simulate = (...args: string[]) => run([HEAP_LIMIT, pathOf('main.js'), ...args])
 
-function run(file: string, args: readonly string[]): Promise<{ code: unknown; output: string }> {
-  const main = fileURLToPath(new URL(file, import.meta.url))
+export const simulateFindings = (...args: string[]) => run([pathOf('findings/main.js'), ...args])
+
+const pathOf = (file: string) => fileURLToPath(new URL(file, import.meta.url))
+
+function run(args: readonly string[]): Promise<{ code: unknown; output: string }> {
   return new Promise((resolve) => {
-    execFile(process.execPath, [main, ...args], { maxBuffer: 2 ** 26 }, (error, stdout, stderr) =>
+    execFile(process.execPath, args, { maxBuffer: 2 ** 26 }, (error, stdout, stderr) =>
       resolve({ code: error?.code ?? 0, output: stdout + stderr }),
     )
   })
