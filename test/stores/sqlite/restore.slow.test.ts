@@ -28,6 +28,7 @@ import { storesHere, type OpenFile } from '../file.ts'
 import { temporaryFolder } from '../folder.ts'
 import { allLeases, terms, token } from '../../support/stores/session.ts'
 import { CLI } from '../../support/built.ts'
+import { exitCodeIn } from '../../support/exit-code.ts'
 
 const folder = temporaryFolder()
 const open = storesHere()
@@ -337,7 +338,7 @@ describe('a proxy with its backup', () => {
   const run = (...args: string[]): Promise<{ code: number; stderr: string }> =>
     new Promise((resolve) => {
       execFile(process.execPath, [CLI, ...args], { timeout: 60_000 }, (error, _, stderr) =>
-        resolve({ code: error === null ? 0 : Number(error.code), stderr }),
+        resolve({ code: exitCodeIn(error), stderr }),
       )
     })
 

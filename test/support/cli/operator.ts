@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { leased, release } from '../lease/asks.ts'
 import { CLI } from '../built.ts'
+import { exitCodeIn } from '../exit-code.ts'
 import { request, until } from '../harness.ts'
 import type { Program, Started } from '../program.ts'
 
@@ -12,8 +13,7 @@ export function command({ file }: Program, line: string, cli = CLI) {
     execFile(
       process.execPath,
       [cli, ...line.split(' '), '--config', file],
-      (error, stdout, stderr) =>
-        resolve({ code: Number(error?.code ?? 0), output: stderr + stdout }),
+      (error, stdout, stderr) => resolve({ code: exitCodeIn(error), output: stderr + stdout }),
     )
   })
 }

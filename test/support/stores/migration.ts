@@ -8,6 +8,7 @@ import type { Commit, Store, LeaseRow } from '../../../src/core/store/store.ts'
 import { formatToken, parseToken, type Token } from '../../../src/base/token.ts'
 import { temporaryFolder } from '../harness.ts'
 import { CLI } from '../built.ts'
+import { exitCodeIn } from '../exit-code.ts'
 
 const EMPTY = {
   evicts: [],
@@ -84,7 +85,7 @@ export async function run(t: TestContext, store: object, ...args: string[]): Pro
   return new Promise((resolve) => {
     const command = [CLI, 'store', ...args, '--config', config]
     execFile(process.execPath, command, { timeout: 60_000 }, (error, stdout, stderr) => {
-      resolve({ status: error === null ? 0 : Number(error.code), stdout, stderr })
+      resolve({ status: exitCodeIn(error), stdout, stderr })
     })
   })
 }

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { CLI } from '../built.ts'
+import { exitCodeIn } from '../exit-code.ts'
 import { startUpstream, temporaryFolder, until, write } from '../harness.ts'
 import { startProgram, type Started } from '../program.ts'
 
@@ -17,7 +18,7 @@ export async function siteOf(t: TestContext) {
   const run = (args: readonly string[], cli = CLI) =>
     new Promise<{ code: number; stderr: string }>((resolve) => {
       execFile(process.execPath, [cli, ...args, ...config], (error, _, stderr) =>
-        resolve({ code: error === null ? 0 : Number(error.code), stderr }),
+        resolve({ code: exitCodeIn(error), stderr }),
       )
     })
   return {
