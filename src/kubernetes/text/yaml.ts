@@ -115,13 +115,23 @@ function indentBlockScalars(text: string): string | undefined {
   let [result, done, offset] = ['', 0, 0]
   // The offset of the colon or dash that lacks its value so far.
   let open: number | undefined
+  // The column of the last repaired sign, until its content has been read.
+  let column: number | undefined
+  let previous = ''
   for (const token of new Lexer().lex(text)) {
     // After a continuation line that is not yet indented, the lexer can take content for structure.
     if (isCutOff(token)) break
+    if (previous === CST.SCALAR && column !== undefined) {
+      // Without the new space, it can also take the next keys for content, and miss such a line.
+      if (new RegExp(`^ {0,${column}}\\S`, 'm').test(token)) break
+      column = undefined
+    }
+    previous = token
     const type = CST.tokenType(token)
     if (type === 'block-scalar-header' && open !== undefined && isBelow(text, open, offset)) {
       result += `${text.slice(done, offset)} `
       done = offset
+      column = lineBefore(text, offset).length
     }
     if (type === 'map-value-ind' || type === 'seq-item-ind') open = offset
     else if (!BEFORE_VALUE.has(type)) open = undefined
@@ -132,20 +142,24 @@ function indentBlockScalars(text: string): string | undefined {
 
 /** Whether the lexer has ended brackets or quotes at a line that is indented too little. */
 function isCutOff(token: string): boolean {
-  const isQuoted = token.startsWith('"') || token.startsWith("'")
-  return token === CST.FLOW_END || (isQuoted && !token.slice(1).endsWith(token.charAt(0)))
+  if (token.startsWith('"')) return !token.slice(1).replaceAll(/\\./g, '').endsWith('"')
+  if (token.startsWith("'")) return !token.slice(1).replaceAll("''", '').endsWith("'")
+  return token === CST.FLOW_END
+}
+
+function lineBefore(text: string, offset: number): string {
+  return text.slice(text.lastIndexOf('\n', offset) + 1, offset)
 }
 
 /** Whether a block scalar's sign is in the column of the key or dash at `indicator`. */
 function isBelow(text: string, indicator: number, sign: number): boolean {
-  const lineBefore = (offset: number) => text.slice(text.lastIndexOf('\n', offset) + 1, offset)
-  const column = /^ *(?:- +)*/.exec(lineBefore(indicator))?.[0].length ?? 0
-  if (lineBefore(sign) !== ' '.repeat(column)) return false
+  const column = /^ *(?:- +)*/.exec(lineBefore(text, indicator))?.[0].length ?? 0
+  if (lineBefore(text, sign) !== ' '.repeat(column)) return false
   if (text.indexOf('\n', indicator) === sign - column - 1) return true
   // After a blank line or a comment, the parser can read the next key as an empty scalar's content.
   const end = text.indexOf('\n', sign)
   const content = text.slice(end).search(/\S/)
-  return content < 0 || lineBefore(end + content).length > column
+  return content < 0 || lineBefore(text, end + content).length > column
 }
 
 /**

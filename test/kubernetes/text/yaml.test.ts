@@ -64,6 +64,19 @@ test('the content of a block scalar is not repaired, even after a continuation l
   }
 })
 
+test('content is not repaired if an earlier scalar seems to include that continuation line', () => {
+  for (const scalar of ['|-', '| # c', '|1\n   x']) {
+    const text = `m:\n  a:\n  ${scalar}\n  b:\n    - k: "p\nq"\n    - |\n        k:\n        |\n`
+    const { m } = read(text) as { m: { b: unknown[] } }
+    assert.deepEqual(m.b, [{ k: 'p q' }, 'k:\n|\n'])
+  }
+})
+
+test('the content of quotes is not repaired after a line that ends with an escaped quote', () => {
+  for (const text of ['m:\n  a: "p\\"\nk:\n|\n  q"\n', "m:\n  a: 'p''\nk:\n|\n  q'\n"])
+    assert.throws(() => read(text), /not valid YAML/)
+})
+
 test('an unclosed quote at the end of a file is reported on its last line', () => {
   assert.throws(() => read('m:\n  a: "open'), { line: 1, column: 11 })
 })
