@@ -122,7 +122,7 @@ function indentBlockScalars(text: string): string | undefined {
     // After a continuation line that is not yet indented, the lexer can take content for structure.
     if (isCutOff(token)) break
     if (previous === CST.SCALAR && column !== undefined) {
-      // Without the new space, it can also take the next keys for content, and miss such a line.
+      // The lexer can take the next keys for this scalar's content, which hides continuation lines.
       if (new RegExp(`^ {0,${column}}\\S`, 'm').test(token)) break
       column = undefined
     }

@@ -64,7 +64,7 @@ test('the content of a block scalar is not repaired, even after a continuation l
   }
 })
 
-test('content is not repaired if an earlier scalar seems to include that continuation line', () => {
+test('content is not repaired if an earlier scalar hides a continuation line', () => {
   for (const scalar of ['|-', '| # c', '|1\n   x']) {
     const text = `m:\n  a:\n  ${scalar}\n  b:\n    - k: "p\nq"\n    - |\n        k:\n        |\n`
     const { m } = read(text) as { m: { b: unknown[] } }
