@@ -1,10 +1,11 @@
-/** Starts the proxy of a Pod's container as a process, as a kubelet would. */
+/** Starts the program of a Pod's container as a process, as a kubelet would. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
+import { INSTALLED_DATA } from '../../src/config/volume.ts'
 import type { Container } from '../../src/kubernetes/model/pod.ts'
 import { CLI } from '../support/built.ts'
 import { portOf, temporaryFolder, until, type Lifetime } from '../support/harness.ts'
@@ -16,21 +17,20 @@ export interface Surroundings {
   readonly config?: string
   /** The file of another build's command line. */
   readonly cli?: string
+  /** The folders of volumes, by their names. Any other volume is empty. */
+  readonly volumes?: Readonly<Record<string, string>>
 }
 
-/**
- * Resolves to the data port. Only the addresses and the folders differ from the container's.
- * Rejects with the program's error output if it exits.
- */
-export async function startContainer(
+/** Only the addresses and the folders differ from the container's. The process ends with `t`. */
+export async function spawnContainer(
   t: Lifetime,
   container: Container,
-  { upstream, config, cli = CLI }: Surroundings,
-): Promise<number> {
+  { upstream, config, cli = CLI, volumes = {} }: Surroundings,
+) {
   const root = await temporaryFolder(t)
   const mounts = container.volumeMounts ?? []
   for (const { name, mountPath, subPath } of mounts) {
-    const folder = path.join(root, 'volumes', name, subPath ?? '')
+    const folder = path.join(volumes[name] ?? path.join(root, 'volumes', name), subPath ?? '')
     await mkdir(folder, { recursive: true })
     await mkdir(path.dirname(root + mountPath), { recursive: true })
     await symlink(folder, root + mountPath)
@@ -40,7 +40,7 @@ export async function startContainer(
   const localize = (value: string) => {
     if (mounts.some(({ mountPath }) => value.startsWith(mountPath))) return root + value
     if (value.startsWith('[::]:')) return '127.0.0.1:0'
-    return value.startsWith('http://') ? upstream : value
+    return /^(http|unix):/.test(value) ? upstream : value
   }
   const env: Record<string, string> = {}
   const expand = (text: string) =>
@@ -53,13 +53,31 @@ export async function startContainer(
     return flag + localize(value)
   })
 
-  const child = spawn(process.execPath, [cli, ...args], { env, stdio: ['ignore', 'pipe', 'pipe'] })
-  let hasEnded = false
-  const ended = once(child, 'close').then(() => (hasEnded = true))
+  // The image's working directory.
+  const cwd = root + INSTALLED_DATA
+  await mkdir(cwd, { recursive: true })
+  const child = spawn(process.execPath, [cli, ...args], {
+    cwd,
+    env,
+    stdio: ['ignore', 'pipe', 'pipe'],
+  })
+  const ended = once(child, 'close')
   t.after(async () => {
     child.kill('SIGKILL')
     await ended
   })
+  return child
+}
+
+/** Resolves to the proxy's data port. Rejects with the program's error output if it exits. */
+export async function startContainer(
+  t: Lifetime,
+  container: Container,
+  surroundings: Surroundings,
+): Promise<number> {
+  const child = await spawnContainer(t, container, surroundings)
+  let hasEnded = false
+  child.on('close', () => (hasEnded = true))
   let stderr = ''
   child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
   let address: string | undefined

@@ -1,7 +1,7 @@
 /** The commands of the pages for operators print what these pages show. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { rm, symlink } from 'node:fs/promises'
+import { readdir, rm, symlink } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
@@ -12,7 +12,7 @@ import { CLI } from '../support/built.ts'
 import { request, startUpstream, temporaryFolder, until } from '../support/harness.ts'
 import { startProgram } from '../support/program.ts'
 import { shows } from '../support/docs/excerpt.ts'
-import { captures, read, section } from '../support/docs/pages.ts'
+import { captures, read, samplesOf, section } from '../support/docs/pages.ts'
 import { assertTranscript } from './transcript.ts'
 
 const BACKUP = 'docs/operate/backup.md'
@@ -123,6 +123,27 @@ test('reload, status and the log warn of a restart that may open another store',
 
 test('a backup', async (t) => {
   await assertTranscript(section(BACKUP, 'Backup'), (await installed(t)).run)
+})
+
+test('a failed backup from a container keeps the earlier copy', async (t) => {
+  const { folder, proxy, start, run } = await installed(t)
+  const sample = new Map(samplesOf(read(BACKUP))).get('container-backup') ?? assert.fail()
+  const [command = ''] = captures(sample, /^(kubectl .*)$/gm)
+  assert.ok((await run('fencing-proxy backup --help')).includes(command))
+  const backUpAt = (time: string) =>
+    run(`date() { command date --date '${time}' "$@"; }
+      kubectl() { shift 5; "$@"; }
+      ${sample}`)
+
+  await backUpAt('2027-01-04 09:00:00')
+  const [copy = ''] = (await readdir(folder)).filter((name) => name.startsWith('fence-backup'))
+  await stop(proxy)
+  await assert.rejects(backUpAt('2027-01-04 09:00:01'))
+
+  await rm(path.join(folder, 'data/fence.db'))
+  await run(`fencing-proxy restore ${copy} --config fencing.yaml`)
+  const { port } = await start()
+  assert.equal((await request(port, { method: 'PUT', path: '/jobs/17', token: 41 })).status, 409)
 })
 
 test('the rescue of a deleted store', async (t) => {

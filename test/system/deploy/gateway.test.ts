@@ -164,6 +164,13 @@ describe('the chart of the gateway', { skip }, () => {
     }
   })
 
+  test('passes store.create on, with either value', async () => {
+    for (const create of [true, false]) {
+      const files = at(ofKind(await render(`config.store.create=${create}`), 'ConfigMap'), 'data')
+      assert.deepEqual(files, { 'config.yaml': `store:\n  create: ${create}` })
+    }
+  })
+
   test('asks for no user on OpenShift, which would refuse it', async () => {
     const userOf = async (...settings: string[]) =>
       at(ofKind(await render(...settings), 'StatefulSet'), 'spec.template.spec.securityContext')
@@ -189,6 +196,8 @@ describe('the chart of the gateway', { skip }, () => {
       ['podAnnotations.checksum/config=a', /podAnnotations has checksum\/config/],
       ['fullnameOverride=Jobs_API', /fullnameOverride.* does not match pattern/],
       ['config.store.type=postgres', /you need no gateway.*see "Changing the store" in the manual/],
+      ['config.store.create=no', /config\.store may only set create to true or false/],
+      ['config.store.create=false,config.store.path=/tmp/a', /config\.store may only set create/],
       ['config.shutdownTimeout=60s', /look at the value shutdownSeconds/],
       ['replicas=2', /'replicas' not allowed/],
     ]

@@ -36,7 +36,8 @@ export function recipeFile(name: string, changes: readonly Change[] = []): strin
   return applyChanges(name, readFileSync(`config/recipes/${name}`, 'utf8'), changes)
 }
 
-function applyChanges(name: string, original: string, changes: readonly Change[]): string {
+/** Each change must apply. */
+export function applyChanges(name: string, original: string, changes: readonly Change[]): string {
   return changes.reduce((changed, [from, to]) => {
     assert.ok(changed.includes(from), `${name} lacks ${from}`)
     return changed.replace(from, () => to)
