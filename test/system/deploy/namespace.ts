@@ -5,10 +5,11 @@
 import assert from 'node:assert/strict'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import type { TestContext } from 'node:test'
 import { decide } from '../../../src/kubernetes/inject/patch.ts'
 import type { Container, Pod } from '../../../src/kubernetes/model/pod.ts'
 import { spawnContainer, startContainer, type Surroundings } from '../../deploy/container.ts'
-import { startUpstream, temporaryFolder, type Lifetime } from '../../support/harness.ts'
+import { startUpstream, temporaryFolder } from '../../support/harness.ts'
 import { at, type KubernetesObject } from '../../support/kubernetes/objects.ts'
 import { containerOf, INJECTOR, parsePod } from '../../support/kubernetes/samples.ts'
 
@@ -44,7 +45,7 @@ function firstPod(workload: KubernetesObject): Pod {
 }
 
 /** Every Secret has the key `uri`, with `databaseUrl`. */
-export async function createNamespace(t: Lifetime, databaseUrl?: string) {
+export async function createNamespace(t: TestContext, databaseUrl?: string) {
   const [api, claims] = [await startUpstream(t), await temporaryFolder(t)]
   const shortWaits = {
     FENCING_PROXY_FENCE_SETTLE: '100ms',
