@@ -17,6 +17,7 @@ import { testLockNames } from './lock-names.ts'
 import { testPostgres } from './postgres.ts'
 import { testSqlite } from './sqlite.ts'
 import { shared } from './suite.ts'
+import { testUpgrade } from './upgrade.ts'
 
 describe('Kubernetes', () => {
   const cluster = shared(startCluster)
@@ -25,6 +26,8 @@ describe('Kubernetes', () => {
   describe('the PostgreSQL sample', () => testPostgres(cluster))
   describe('a change of the store', () => testChangeOfStore(cluster))
   describe('lock names', () => testLockNames(cluster))
+  // This suite comes last, because it removes the injector.
+  describe('the upgrade from 1.0.2', () => testUpgrade(cluster))
 })
 
 describe('the Compose sample', testCompose)

@@ -38,7 +38,7 @@ export function newJob(): number {
  * Reads a sample in deploy/kubernetes/, and gives its API an image and a folder for the journal. `replacements` are
  * further changes of its text.
  */
-export function readSample(file: string, replacements: Record<string, string> = {}): object[] {
+export function sampleText(file: string, replacements: Record<string, string> = {}): string {
   // An image with the tag `latest` is always pulled.
   const image = `image: jobs-api:1
           volumeMounts: [{ name: database, mountPath: /database, subPathExpr: $(NAMESPACE) }]
@@ -51,7 +51,12 @@ export function readSample(file: string, replacements: Record<string, string> = 
     assert.ok(text.includes(before), `${file} has ${before}`)
     text = text.replace(before, () => after)
   }
-  return readObjects(text)
+  return text
+}
+
+/** The objects of `sampleText`. */
+export function readSample(file: string, replacements: Record<string, string> = {}): object[] {
+  return readObjects(sampleText(file, replacements))
 }
 
 /** Creates the objects in a namespace of their own, which is deleted with `t`. */
