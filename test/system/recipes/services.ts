@@ -1,9 +1,10 @@
-import { execFileSync, spawn } from 'node:child_process'
+import { execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chownSync, rmSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
+import { promisify } from 'node:util'
 import { freePort } from '../../support/free-port.ts'
 import { provide } from '../../support/tools.ts'
 import { startDaemon } from '../../support/daemon.ts'
@@ -58,7 +59,7 @@ const etcd: Service = {
       )
     const backup = path.join(folder, 'backup')
     let daemon = await open('data')
-    run('etcdctl', ['snapshot', 'save', backup], env)
+    await run('etcdctl', ['snapshot', 'save', backup], env)
     return {
       env,
       async crash() {
@@ -67,7 +68,7 @@ const etcd: Service = {
       },
       async goBack() {
         await daemon.stop()
-        run(restoringProgram(), [
+        await run(restoringProgram(), [
           'snapshot',
           'restore',
           backup,
@@ -220,19 +221,18 @@ const postgresql: Service = {
         // This crashes it without leaving children behind. It does not even write a checkpoint.
         { ...user, stopSignal: 'SIGQUIT' },
       )
-    run('initdb', ['-D', data, '-U', 'postgres', '-A', 'trust', '--no-sync'], {}, user)
+    await run('initdb', ['-D', data, '-U', 'postgres', '-A', 'trust', '--no-sync'], {}, user)
     let daemon = await open()
-    run('psql', ['-c', recipeFile('locks/postgresql.sql')], env)
-    run('pg_dump', ['--clean', '-f', backup], env)
+    await run('psql', ['-c', recipeFile('locks/postgresql.sql')], env)
+    await run('pg_dump', ['--clean', '-f', backup], env)
     return {
       env,
       async crash() {
         await daemon.stop()
         daemon = await open()
       },
-      goBack() {
-        run('psql', ['-v', 'ON_ERROR_STOP=1', '-f', backup], env)
-        return Promise.resolve()
+      async goBack() {
+        await run('psql', ['-v', 'ON_ERROR_STOP=1', '-f', backup], env)
       },
     }
   },
@@ -240,13 +240,14 @@ const postgresql: Service = {
 
 export const SERVICES: readonly Service[] = [etcd, zookeeper, consul, redis, postgresql]
 
-function run(
+/** Must not block, because the proxy of a concurrent test runs in this process and has timeouts. */
+async function run(
   command: string,
   args: readonly string[],
   env: NodeJS.ProcessEnv = {},
   identity: { readonly uid?: number; readonly gid?: number } = {},
-): void {
-  execFileSync(command, args, { ...identity, cwd: '/', env: { ...env, PATH }, stdio: 'pipe' })
+): Promise<void> {
+  await promisify(execFile)(command, args, { ...identity, cwd: '/', env: { ...env, PATH } })
 }
 
 async function succeeds(
