@@ -161,6 +161,21 @@ export const NATS: Queue = {
     const remove = () => streams.purge('reports')`,
 }
 
+/**
+ * Temporal gives a new task directly to a waiting worker, and has one second to record that. If a busy machine stalls
+ * the server for longer, the attempt counts as started but reaches no worker, and the test would wait five minutes for
+ * its timeout. With these settings, every task goes through the backlog, where that limit is ten seconds.
+ */
+const ALWAYS_THROUGH_BACKLOG = [
+  // No task bypasses a backlog that is older than this. An empty one has the age -1 ns, so 0 would not do.
+  'matching.backlogNegligibleAge=-1',
+  // In server 1.31, the newer matcher always bypasses an empty backlog.
+  'matching.useNewMatcher=false',
+  // No task has to be forwarded to the partition of a worker.
+  'matching.numTaskqueueReadPartitions=1',
+  'matching.numTaskqueueWritePartitions=1',
+]
+
 export const TEMPORAL: Queue = {
   name: 'temporal',
   recipe: 'temporal',
@@ -169,7 +184,8 @@ export const TEMPORAL: Queue = {
   async start(t) {
     const port = await freePort()
     const address = ['--ip', '127.0.0.1', '--port', `${port}`]
-    const config = ['--dynamic-config-value', 'frontend.enableServerVersionCheck=false']
+    const settings = ['frontend.enableServerVersionCheck=false', ...ALWAYS_THROUGH_BACKLOG]
+    const config = settings.flatMap((setting) => ['--dynamic-config-value', setting])
     const args = ['server', 'start-dev', '--headless', ...address, ...config]
     const env = { HOME: await temporaryFolder(t), TEMPORAL_VERSION_CHECK_DISABLED: '1' }
     await startDaemon(t, provide('temporal'), args, () => accepts(port), { env })
