@@ -28,10 +28,12 @@ export async function runJobs(jobs) {
   const failed = []
   await schedule(ordered, (result) => {
     report(result, totals)
-    if (result.error !== undefined) failed.push(result.name)
+    if (result.error !== undefined) failed.push(result)
   })
+  // CI may keep only the end of the output.
+  for (const { name, output } of failed) console.log(`\nAgain, the output of ${name}:\n${output}`)
   for (const [name, count] of Object.entries(totals)) console.log(`ℹ ${name} ${count}`)
-  for (const name of failed) console.log(`✖ ${name}`)
+  for (const { name } of failed) console.log(`✖ ${name}`)
   return failed.length === 0
 }
 
