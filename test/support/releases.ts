@@ -7,7 +7,7 @@ import { CACHE, provide } from './tools.ts'
 import { whyNoHistory } from './history.ts'
 import { skipReason } from './needs.ts'
 
-/** The commits that were released, oldest first: the three builds of 0.1.0, then 0.2.0 to 1.0.2. */
+/** The commits that were released, oldest first: the three builds of 0.1.0, then 0.2.0 to 1.0.3. */
 export const RELEASES = [
   '05c7c57',
   '70fe8ff',
@@ -22,6 +22,7 @@ export const RELEASES = [
   '852d036',
   'aace15b8',
   '61ef261a',
+  'b41817b2',
 ] as const
 
 export type Release = (typeof RELEASES)[number]
@@ -36,7 +37,7 @@ function buildOf(commit: Release): string {
   return `${client} && '${node}' src/build.js`
 }
 
-export const LAST_RELEASE: Release = '61ef261a'
+export const LAST_RELEASE: Release = 'b41817b2'
 
 /** The releases that can share a store with this build. */
 export const REPLICA_RELEASES = RELEASES.filter((release) => release !== '05c7c57')
