@@ -76,9 +76,12 @@ export function storeTroubleOf(replica: Replica, ofRead?: Trouble): Trouble | un
     return { code: codeOf(lastError, hasBegun), text: `${refusal}: ${lastError.message}` }
   }
   const { failure } = replica
+  const ofLeases = replica.leaseReader.failure
+  const ofReads: Trouble | undefined =
+    ofLeases === undefined ? ofRead : { code: 'error', text: ofLeases }
   const delay = silentMs < LASTING_MS ? 'slow' : 'silent'
   const cause: Trouble | undefined =
-    failure === undefined ? ofRead : { code: silentMs > 0 ? delay : 'error', text: failure }
+    failure === undefined ? ofReads : { code: silentMs > 0 ? delay : 'error', text: failure }
   return (
     cause && { ...cause, text: `new owners are refused until the store works again: ${cause.text}` }
   )

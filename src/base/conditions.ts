@@ -79,6 +79,12 @@ const CONDITIONS = {
     remedy:
       'Compact and defragment etcd, prune finished scopes, or raise its quota. The runbook has the steps.',
   },
+  leasesUnreadable: {
+    severity: 'warning',
+    summary: 'A replica cannot read the leases.',
+    remedy:
+      'Correct the cause. A replica needs two connections to the store. This ends when it can read the leases again.',
+  },
   pruneFailing: {
     severity: 'warning',
     summary: 'The automatic prune fails.',

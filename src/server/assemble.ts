@@ -52,7 +52,7 @@ import type { Builders } from './builders.ts'
 import { readCertificates } from './certificates.ts'
 import { DataFolder } from './data-folder.ts'
 import { startErrorOf } from './errors.ts'
-import { reportHistory, reportReplica, reportTakeovers } from './events.ts'
+import { reportGivingWay, reportHistory, reportReplica, reportTakeovers } from './events.ts'
 import { Recording } from '../diagnostics/recording.ts'
 import { LiveSettings } from './settings.ts'
 import { StoreFiles } from './store-files.ts'
@@ -252,6 +252,7 @@ function createLeasing(core: Core, atStart: LeaseEndpointSettings, telemetry: Te
     leaseEvents,
     (scope) => isNamed(naming, scope),
   )
+  reportGivingWay(replica.leaseReader, telemetry.conditions)
   const events = reportLeaseApi({ ...telemetry, scopes })
   const { clients, log } = telemetry
   const relay = core.isShared ? new Relay(replica, events, seals) : undefined

@@ -9,6 +9,7 @@ import { OTHER_STORE } from '../base/stop-advice.ts'
 import type { Metrics } from '../telemetry/metrics.ts'
 import type { ThrottledLog } from '../telemetry/throttled-log.ts'
 import { MARKS_MISSING } from '../core/fence/replica/halt.ts'
+import type { LeaseReader } from '../core/fence/replica/lease-reader.ts'
 import type { ReplicaEvents } from '../core/fence/replica/replica.ts'
 import { ownPortWarnings, type Ports } from './own-port.ts'
 import type { Snapshot } from './settings.ts'
@@ -69,6 +70,17 @@ export function reportReplica(metrics: Metrics, log: Log, refusals: ThrottledLog
       log.error({ event: 'marks_lost' }, MARKS_MISSING)
     },
   }
+}
+
+/** While such a replica leads, the finding `store_failing` reports that it cannot read. */
+export function reportGivingWay(reader: LeaseReader, conditions: Conditions): void {
+  reader.onGivingWay = (error) => {
+    const message = `this replica cannot read the leases, so it has given up the leadership: ${error.message}`
+    conditions.raise('leasesUnreadable', { event: 'store_warning' }, message)
+  }
+  conditions.addCheck(async () => {
+    if (await reader.works()) conditions.clear('leasesUnreadable')
+  })
 }
 
 export function reportHistory(

@@ -146,6 +146,12 @@ export class Peers {
     return this.#notStopped.every(({ about }) => about.waitedMs !== undefined)
   }
 
+  /** Whether another replica has committed within `ms`, and has not stopped since. */
+  hasLiving(ms: number): boolean {
+    const now = this.#clock.now()
+    return this.#notStopped.some(({ since }) => now - since < ms)
+  }
+
   get #notStopped(): readonly Peer[] {
     return [...this.#all.values()].filter(({ about }) => about.stopped !== true)
   }
