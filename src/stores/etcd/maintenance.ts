@@ -12,7 +12,7 @@ import { ignoreStoreError, StoreError } from '../../core/store/store.ts'
 import type { Send } from './link.ts'
 import { atLeast, is, readMark, tokenIn, writeMark, writeRaiser, type Keys } from './records.ts'
 import { scanKeys } from './scan.ts'
-import { stateOf, writeState } from './state.ts'
+import { isStill, stateOf, writeState } from './state.ts'
 import {
   bytes,
   found,
@@ -26,7 +26,6 @@ import {
   rowsBelow,
   text,
   txn,
-  unchanged,
   type Op,
 } from './txn.ts'
 import { sweep } from './upkeep.ts'
@@ -100,7 +99,7 @@ export class EtcdMaintenance implements Maintenance {
     const keys = this.#keys
     const folders = [keys.marks, keys.spent, keys.raisers, keys.setters, keys.leases]
     for (let tries = 0; tries < MAX_TRIES; tries++) {
-      const { state, stateRevision, hasOlderVersion, revision } = await this.#read()
+      const { state, stateRow, hasOlderVersion, revision } = await this.#read()
       if (hasOlderVersion) throw new StoreError(OLDER_VERSION)
       const rises = (state.issueFloor ?? -1n) < floor
       const deletions = marks.map((mark) =>
@@ -111,7 +110,7 @@ export class EtcdMaintenance implements Maintenance {
         ),
       )
       const { succeeded, responses } = await this.#send({
-        compare: [unchanged(keys.state, stateRevision), noneSince(keys.about, revision)],
+        compare: [...isStill(keys.state, stateRow), noneSince(keys.about, revision)],
         success: [
           ...deletions,
           ...(rises ? [put(keys.state, writeState({ ...state, issueFloor: floor }))] : []),
@@ -155,9 +154,11 @@ export class EtcdMaintenance implements Maintenance {
   async #read() {
     const { state, about } = this.#keys
     const { responses, header } = await this.#send({ success: [get(state), getAll(about)] })
+    const [stateRow] = found(responses[0])
     const sessions = rowsBelow(about, responses[1])
     return {
-      ...stateOf(found(responses[0])[0]),
+      state: stateOf(stateRow),
+      stateRow,
       sessions,
       hasOlderVersion: sessions.some(([, metadata]) => isOlderVersion(metadata)),
       revision: header?.revision ?? 0n,

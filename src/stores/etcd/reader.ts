@@ -25,7 +25,7 @@ export class EtcdReader {
     const gets = [get(state), get(marks + scope), get(setters + scope), get(raisers + scope)]
     const { responses } = await this.#request({ success: gets })
     const [stateRow, row, ...by] = responses.map((response) => found(response)[0])
-    const { floor } = stateOf(stateRow).state
+    const { floor } = stateOf(stateRow)
     return (
       row &&
       readMark(
@@ -81,7 +81,7 @@ export class EtcdReader {
     const gets = [get(state), get(marks + scope), get(leases + scope)]
     const { responses } = await this.#request({ success: gets })
     const [stateRow, mark, row] = responses.map((response) => found(response)[0])
-    return row && currentLease(scope, text(row.value), mark, stateOf(stateRow).state.floor)
+    return row && currentLease(scope, text(row.value), mark, stateOf(stateRow).floor)
   }
 
   async leased(scopes: readonly string[]): Promise<string[]> {
@@ -129,7 +129,7 @@ export class EtcdReader {
     return {
       rows: rowsBelow(folder, response.responses[1]),
       others: more.map((each, i) => new Map(rowsBelow(each, response.responses[2 + i]))),
-      floor: stateOf(state).state.floor,
+      floor: stateOf(state).floor,
       revision: response.header?.revision ?? 0n,
     }
   }

@@ -9,18 +9,8 @@ import {
 } from '../../core/store/store.ts'
 import type { Send } from './link.ts'
 import { atLeast, numberIn, putEvicted, type Keys } from './records.ts'
-import { stateOf, writeState, type State } from './state.ts'
-import {
-  found,
-  get,
-  getAll,
-  inGroups,
-  noneSince,
-  put,
-  removeAll,
-  rowsBelow,
-  unchanged,
-} from './txn.ts'
+import { isStill, stateOf, writeState, type State } from './state.ts'
+import { found, get, getAll, inGroups, noneSince, put, removeAll, rowsBelow } from './txn.ts'
 
 const MAX_TRIES = 5
 
@@ -57,9 +47,9 @@ export class EtcdRecovery {
   async #changeState(change: (state: State) => State): Promise<void> {
     const keys = this.#keys
     for (let tries = 0; tries < MAX_TRIES; tries++) {
-      const { state, stateRevision } = await this.#read()
+      const { state, stateRow } = await this.#read()
       const { succeeded } = await this.#send({
-        compare: [unchanged(keys.state, stateRevision)],
+        compare: isStill(keys.state, stateRow),
         success: [put(keys.state, writeState(change(state)))],
       })
       if (succeeded) return
@@ -72,11 +62,11 @@ export class EtcdRecovery {
     const keys = this.#keys
     const key = randomBytes(KEY_BYTES)
     for (let tries = 0; tries < MAX_TRIES; tries++) {
-      const { state, stateRevision, sessions, revision } = await this.#read()
+      const { state, stateRow, sessions, revision } = await this.#read()
       if (activeSince(silent, sessions).length > 0) return false
       const floor = atLeast(joinToken(generation, 0n), state.floor)
       const { succeeded, responses } = await this.#send({
-        compare: [unchanged(keys.state, stateRevision), noneSince(keys.sessions, revision)],
+        compare: [...isStill(keys.state, stateRow), noneSince(keys.sessions, revision)],
         success: [
           put(keys.state, writeState({ issueFloor: state.issueFloor, floor })),
           put(keys.sealing, key),
@@ -96,6 +86,7 @@ export class EtcdRecovery {
     const { responses, header } = await this.#send({
       success: [get(keys.state), getAll(keys.sessions), getAll(keys.about), get(keys.sealing)],
     })
+    const [stateRow] = found(responses[0])
     const about = new Map(rowsBelow(keys.about, responses[2]))
     const sessions = rowsBelow(keys.sessions, responses[1]).map(([session, stamp]) => ({
       session,
@@ -104,7 +95,8 @@ export class EtcdRecovery {
     }))
     const [sealingKey] = found(responses[3]).map(({ value }) => Buffer.from(value))
     return {
-      ...stateOf(found(responses[0])[0]),
+      state: stateOf(stateRow),
+      stateRow,
       sealingKey,
       sessions,
       revision: header?.revision ?? 0n,

@@ -11,7 +11,7 @@ import type { Floors } from '../../core/store/maintenance.ts'
 import { StoreError } from '../../core/store/store.ts'
 import type { KeyValue } from './etcd_pb.ts'
 import { digits, parse, tokenIn } from './records.ts'
-import { text } from './txn.ts'
+import { equals, text, unchanged, type Comparison } from './txn.ts'
 
 const FIRST_VERSION = 1
 const PRUNED_VERSION = 2
@@ -50,9 +50,17 @@ const Pruned = First.omit({ floor: true }).extend({
 })
 
 /** Throws a `StoreError` if the state is damaged, or has an unknown version. */
-export function stateOf(row: KeyValue | undefined): { state: State; stateRevision: bigint } {
-  if (row === undefined) return { state: {}, stateRevision: 0n }
-  return { state: readState(text(row.value)), stateRevision: row.modRevision }
+export function stateOf(row: KeyValue | undefined): State {
+  return row === undefined ? {} : readState(text(row.value))
+}
+
+/**
+ * Checks that the state is still the one that was read as `row`. The revision alone is no proof: a
+ * retry may reach another cluster, and etcd reuses revisions after a loss of data.
+ */
+export function isStill(key: string, row: KeyValue | undefined): Comparison[] {
+  if (row === undefined) return [unchanged(key, 0n)]
+  return [unchanged(key, row.modRevision), equals(key, row.value)]
 }
 
 function readState(value: string): State {
