@@ -29,6 +29,10 @@ export class AdminListeners {
     })
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
   isFromSocket(req: IncomingMessage): boolean {
     return this.#fromSocket.has(req)
   }

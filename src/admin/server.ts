@@ -1,10 +1,12 @@
 import { access, constants } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { resultWithin, type Clock } from '../base/clock.ts'
 import { messageOf } from '../base/errors.ts'
 import { FOLDER_WITHIN_MS } from '../base/folder.ts'
 import { PAGE } from '../base/paths.ts'
 import { largestBufferBytes } from '../config/buffer.ts'
+import { AddressInUseError } from '../http/net/sockets.ts'
 import { withoutOrigin } from '../http/target.ts'
 import { removeStaleBackups } from './backup.ts'
 import type { AdminDependencies } from './dependencies.ts'
@@ -58,18 +60,36 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
     handle(req, res)
   }
 
+  const openSocket = async (data: string) => {
+    await listeners.openSocket(data)
+    if (await listeners.isSocketShared()) {
+      const message = `the file system of ${data} has not applied the mode of the admin socket`
+      conditions.raise('adminSocketShared', { event: 'config_warning' }, message)
+    }
+    await removeStaleBackups(data)
+  }
+
+  const retrySocket = async (data: string) => {
+    for (const delayMs of SOCKET_RETRIES_MS) {
+      await sleep(delayMs, undefined, { ref: false })
+      if (listeners.isClosed) return
+      try {
+        await openSocket(data)
+        conditions.clear('adminSocketMissing')
+        return
+      } catch (error) {
+        if (!(error instanceof AddressInUseError)) return
+      }
+    }
+  }
+
   return {
     server: listeners.port,
     async openSocket() {
       const config = dependencies.config()
       const { data } = config
       try {
-        await listeners.openSocket(data)
-        if (await listeners.isSocketShared()) {
-          const message = `the file system of ${data} has not applied the mode of the admin socket`
-          conditions.raise('adminSocketShared', { event: 'config_warning' }, message)
-        }
-        await removeStaleBackups(data)
+        await openSocket(data)
       } catch (error) {
         const failsBuffers = largestBufferBytes(config) > 0 && !(await isWritable(data, clock))
         const message = failsBuffers
@@ -78,6 +98,7 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
         const line = { event: 'admin_socket_missing', err: error }
         const cause = `${message} (${messageOf(error)})`
         conditions.raise('adminSocketMissing', line, message, { cause })
+        if (error instanceof AddressInUseError) void retrySocket(data)
       }
     },
     reopenSocket: () => listeners.reopenSocket(dependencies.config().data),
@@ -87,6 +108,13 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
     },
   }
 }
+
+/**
+ * The delays between further attempts at a socket that is in use. Its process may be starting too,
+ * and then fail on its data port. The attempts end, so that a proxy that restarts later gets its
+ * own socket back.
+ */
+const SOCKET_RETRIES_MS = [100, 200, 400, 800, 1_600, 3_200]
 
 const NO_COMMANDS =
   'the admin commands (fencing-proxy show, release, backup …) cannot reach this proxy'

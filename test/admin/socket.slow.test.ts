@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
-import { lstat, mkdir, readdir, symlink, writeFile } from 'node:fs/promises'
+import fs, { lstat, mkdir, readdir, symlink, writeFile } from 'node:fs/promises'
+import { syncBuiltinESMExports } from 'node:module'
 import net from 'node:net'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
@@ -7,9 +8,11 @@ import type { Raised, Reloaded, ScopeView } from '../../src/diagnostics/views.ts
 import { AdminClient } from '../../src/cli/admin-client.ts'
 import { isDataDir } from '../../src/cli/data-dir.ts'
 import { assertCommand, stop } from '../support/cli/operator.ts'
+import { conditionsOf } from '../support/diagnostics/conditions.ts'
 import { withStore } from '../support/store.ts'
 import {
   connect,
+  gate,
   request,
   startUpstream,
   startProxy,
@@ -128,6 +131,26 @@ describe('the socket in the data directory', () => {
     assert.match(JSON.stringify(second.events('admin_socket_missing')), /in use by another process/)
     await second.close()
     assert.equal((await requestSocket(first, '/healthz')).status, 200)
+  })
+
+  test('a start that fails on its data port leaves the socket to a proxy that started meanwhile', async (t) => {
+    const data = await temporaryFolder(t)
+    const listen = { host: '127.0.0.1', port: (await start(t)).port }
+    // The failing start has the socket, and lists the directory next.
+    const { promise: released, open: release } = gate()
+    const listing = t.mock.method(fs, 'readdir', () => released.then(() => []))
+    syncBuiltinESMExports()
+    const failing = assert.rejects(start(t, { listen }, data), /in use by another process/)
+    await until(() => listing.mock.callCount() > 0).finally(() => {
+      listing.mock.restore()
+      syncBuiltinESMExports()
+    })
+
+    const proxy = await start(t, {}, data)
+    release()
+    await failing
+    await until(async () => !(await conditionsOf(proxy)).includes('warning admin_socket_missing'))
+    assert.equal((await requestSocket(proxy, '/healthz')).status, 200)
   })
 
   test('a directory that cannot be created disables only the socket', async (t) => {
