@@ -1,9 +1,15 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { told } from '../../support/admin/ask.ts'
-import { leased, renew } from '../../support/lease/asks.ts'
+import { CLI } from '../../support/built.ts'
+import { leased, release, renew } from '../../support/lease/asks.ts'
 import { until, write } from '../../support/harness.ts'
-import { lackingHistory, REPLICA_RELEASES, releasedCli } from '../../support/releases.ts'
+import {
+  lackingHistory,
+  LAST_RELEASE,
+  REPLICA_RELEASES,
+  releasedCli,
+} from '../../support/releases.ts'
 import { overEach, startFleet } from '../replicas/fleet.ts'
 import { releasesToTest } from '../../support/full-run.ts'
 
@@ -36,3 +42,35 @@ for (const commit of releasesToTest(REPLICA_RELEASES)) {
     })
   })
 }
+
+describe(`beside ${LAST_RELEASE}, under load`, { skip: lackingHistory() }, async () => {
+  const builds = [await releasedCli(LAST_RELEASE), CLI]
+
+  overEach(1, (server) => {
+    test('the leadership passes between the two builds in both directions, and no job fails', async (t) => {
+      const fleet = await startFleet(t, server())
+      const settings = { leases: {}, store: { ...server().store('turns'), sessionTtl: '20s' } }
+      let leader = await fleet.join(settings, builds[0])
+      const held = await leased(leader.port, { scope: '/jobs/held', ttl: '1h' })
+      for (const turn of [1, 2, 3, 4]) {
+        const next = await fleet.join(settings, builds[turn % 2])
+        const work = async (scope: string) => {
+          for (let isLast = false; !isLast;) {
+            isLast = next.events('leads').length > 0
+            const { lease, token } = await leased(next.port, { scope })
+            assert.equal((await write(next.port, token, { path: scope })).status, 200)
+            assert.equal((await renew(next.port, lease)).status, 200)
+            assert.equal((await release(next.port, lease)).status, 204)
+          }
+        }
+        const { child, ended } = leader
+        const before = fleet.begun.length
+        const stopping = until(() => fleet.begun.length > before + 9).then(() => child.kill())
+        await Promise.all([stopping, ...['/jobs/1', '/jobs/2', '/jobs/3'].map(work)])
+        assert.equal((await ended).code, 0)
+        assert.deepEqual(told(await renew(next.port, held.lease)), held)
+        leader = next
+      }
+    })
+  })
+})
