@@ -124,6 +124,8 @@ export const CASES: readonly Case[] = [
   leader('any-session-issues'),
   leader('late-issues-apply'),
   leader('read-before-election'),
+  leader('read-without-proof'),
+  leader('proof-without-number'),
   prune(),
   ...PRUNE_DEFECTS.map(prune),
   floor(),

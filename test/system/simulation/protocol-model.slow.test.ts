@@ -14,6 +14,7 @@ for (const name of [
   'enter-scope-by-scope',
   'leader',
   'late-issues-apply',
+  'proof-without-number',
   'prune',
   'prune-without-floor',
   'floor-admits-its-token',
