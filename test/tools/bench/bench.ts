@@ -19,11 +19,12 @@ import type { Effort } from './rounds.ts'
 import { measureRun } from './run.ts'
 import { findRuntimes, OWN } from './runtime.ts'
 import { lackingPrograms, startUpstream } from './servers.ts'
+import { leaderRead } from './shared/leader.ts'
 import { sharedStores } from './shared/shared.ts'
 
 const USAGE = `npm run bench -- [--quick] [--only PART] [--save]
   --quick      a first look, only on the Node.js of this machine; a full run takes one to two hours
-  --only PART  servers, declare, features, shared or prune
+  --only PART  servers, declare, features, shared, leader or prune
   --save       also write the main figures of ${SAVED_PARTS.join(', ')} to ${PAGE}
 `
 
@@ -64,7 +65,7 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
   if (chosen.length === 0) throw new Error(`there is no part ${only}`)
   const saved = isSaved ? chosen.filter((part) => SAVED_PARTS.includes(part)) : []
   if (isSaved && saved.length === 0) throw new Error(`${PAGE} has no section for ${only}`)
-  const needsRelease = chosen.some((part) => part === 'features' || part === 'shared')
+  const needsRelease = chosen.some((part) => ['features', 'shared', 'leader'].includes(part))
   const noHistory = needsRelease && lackingHistory()
   if (noHistory !== false)
     throw new Error(
@@ -96,6 +97,10 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
         // Replicas and stores inherit both cores.
         pinThisProcess(Object.values(CORES).join())
         return sharedStores(isQuick, say)
+      },
+      leader() {
+        pinThisProcess(Object.values(CORES).join())
+        return leaderRead(`http://127.0.0.1:${port}`, effort.rounds)
       },
       prune() {
         pinThisProcess(Object.values(CORES).join())

@@ -7,6 +7,7 @@ export const TITLES = {
   declare: 'The cost of `--declare`',
   features: 'The cost of features',
   shared: 'Replicas over a shared store',
+  leader: 'The read of a new leader',
   prune: 'Pruning a million marks',
 }
 

@@ -101,7 +101,7 @@ async function startUpstream(t: Lifetime): Promise<string> {
 }
 
 /** Ends what `body` has started, in reverse order. */
-async function during<T>(body: (t: Lifetime) => Promise<T>): Promise<T> {
+export async function during<T>(body: (t: Lifetime) => Promise<T>): Promise<T> {
   const ends: (() => unknown)[] = []
   try {
     return await body({ after: (end) => ends.push(end) })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { FIRST_ISSUED } from '../../../../src/base/token.ts'
 import { EtcdConnection } from '../../../../src/stores/etcd/connection.ts'
-import { Keys, writeMark } from '../../../../src/stores/etcd/records.ts'
+import { Keys, writeLease, writeMark } from '../../../../src/stores/etcd/records.ts'
 import { inGroups, put } from '../../../../src/stores/etcd/txn.ts'
 import { postgresSchema } from '../../../../src/stores/postgres/schema.ts'
 import { startEtcd } from '../../../support/stores/etcd/server.ts'
@@ -18,9 +18,13 @@ export interface StoreServer {
   readonly settings: SharedStore
   /** Counts its transactions that have written. */
   transactions(): Promise<number>
+  /** Gives each finished scope a lease that lasts a day. */
+  leaseAll(): Promise<unknown>
   /** The size after the server's own routine maintenance. */
   size(): Promise<{ marks: number; bytes: number }>
 }
+
+const DAY_MS = 86_400_000
 
 /** `finished` is the number of marks that it has from the start. */
 export type StartStore = (t: Lifetime, finished: number) => Promise<StoreServer>
@@ -37,6 +41,9 @@ export async function postgres(t: Lifetime, finished: number) {
     pid: parseInt(readFileSync(`${server.folder}/postmaster.pid`, 'latin1')),
     settings: { type: 'postgres', url: server.url, schema: 'fence' },
     transactions: () => number('txid_snapshot_xmax(txid_current_snapshot())'),
+    leaseAll: () =>
+      server.sql(`INSERT INTO fence.leases SELECT scope, mark, scope, 'worker', ${DAY_MS}, now(), now(), true FROM fence.marks;
+        ANALYZE fence.leases`),
     async size() {
       await server.sql('VACUUM fence.marks, fence.presences, fence.leases, fence.sessions')
       return {
@@ -55,15 +62,25 @@ export async function etcd(t: Lifetime, finished: number): Promise<StoreServer> 
   const [member] = cluster.members
   assert.ok(member?.pid !== undefined)
   const settings = { endpoints: cluster.endpoints, prefix: '/fence/' }
-  const { marks } = new Keys(settings.prefix)
+  const { marks, leases } = new Keys(settings.prefix)
   const connection = new EtcdConnection(settings)
   t.after(() => connection.close())
-  const value = writeMark(FIRST_ISSUED, Date.now())
-  for (let first = 0; first < finished; first += 1_000) {
-    const puts = Array.from({ length: 1_000 }, (_, i) =>
-      put(`${marks}/jobs/${first + i}-done`, value),
-    )
-    await connection.txn({ success: inGroups(puts) }, 30_000)
+  const putAll = async (folder: string, valueOf: (scope: string) => string) => {
+    for (let first = 0; first < finished; first += 1_000) {
+      const scopes = Array.from({ length: 1_000 }, (_, i) => `/jobs/${first + i}-done`)
+      const puts = scopes.map((scope) => put(folder + scope, valueOf(scope)))
+      await connection.txn({ success: inGroups(puts) }, 30_000)
+    }
+  }
+  const now = Date.now()
+  await putAll(marks, () => writeMark(FIRST_ISSUED, now))
+  const lease = {
+    token: FIRST_ISSUED,
+    holder: 'worker',
+    ttlMs: DAY_MS,
+    grantedAt: now,
+    renewedAt: now,
+    sealed: true,
   }
   const metric = async (name: string) => {
     const text = await (await fetch(`${member.endpoint}/metrics`)).text()
@@ -77,6 +94,7 @@ export async function etcd(t: Lifetime, finished: number): Promise<StoreServer> 
     pid: member.pid,
     settings: { type: 'etcd', ...settings },
     transactions: () => metric('server_proposals_committed_total'),
+    leaseAll: () => putAll(leases, (scope) => writeLease({ ...lease, scope, id: scope })),
     async size() {
       await cluster.ctl('compact', '--physical', String(await cluster.revision()))
       const { count = 0 } = JSON.parse(
