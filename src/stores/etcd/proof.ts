@@ -18,9 +18,13 @@ const LACKS_COMMIT =
 
 /** Appends the reads that `takeProof` needs. */
 export function withProof(request: Txn, keys: Keys, { session }: Acknowledged): Txn {
-  const { success = [], failure = [] } = request
+  const { compare, success = [], failure = [] } = request
   const proof = [get(keys.sessions + session), get(keys.evicted + session)]
-  return { ...request, success: [...success, ...proof], failure: [...failure, ...proof] }
+  return {
+    ...(compare && { compare }),
+    success: [...success, ...proof],
+    failure: [...failure, ...proof],
+  }
 }
 
 /**

@@ -1,6 +1,7 @@
 const REPLICA_TESTS = [
   'core/fence/replica/protocol',
   'core/fence/replica/halt',
+  'core/fence/replica/lease-reader',
   'core/fence/replica/losses',
   'core/fence/replica/notification',
   'core/fence/replica/suspended-replica',
@@ -88,6 +89,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/core/fence/replica/protocol.ts': REPLICA_TESTS,
   'src/core/fence/replica/first-session.ts': ['server/first-session'],
   'src/core/fence/replica/halt.ts': REPLICA_TESTS,
+  'src/core/fence/replica/lease-reader.ts': REPLICA_TESTS,
   'src/core/fence/replica/loop.ts': REPLICA_TESTS,
   'src/core/fence/replica/renewal.ts': ['core/fence/replica/renewal'],
   'src/core/fence/replica/next-action.ts': REPLICA_TESTS,

@@ -93,7 +93,7 @@ test('a read that fails after a later one has succeeded is no failure', async (t
   const { replica, leases, read } = await startUnableToRead(t)
   let fail = (): void => undefined
   leases.mock.mockImplementation(
-    () => new Promise((_, reject) => (fail = () => reject(new StoreError('late')))),
+    () => new Promise<never>((_, reject) => (fail = () => reject(new StoreError('late')))),
   )
   const late = read()
   leases.mock.restore()
