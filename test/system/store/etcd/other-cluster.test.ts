@@ -26,11 +26,12 @@ async function startSplit(t: TestContext) {
   const network = await startSwitch(t, portOf(clusters[0]))
   const store = open(t, [`http://127.0.0.1:${network.port}`])
   const [own, other] = [open(t, clusters[0].endpoints), open(t, clusters[1].endpoints)]
-  network.route = (earlier) => portOf(clusters[earlier === 0 ? 0 : 1])
+  const split = () => (network.route = (earlier) => portOf(clusters[earlier === 0 ? 0 : 1]))
+  split()
   const replica = new Replica(store)
   await replica.commit({ opens: '{"knowsIssueFloor":true}' })
   const mend = () => (network.route = () => portOf(clusters[0]))
-  return { store, own, other, replica, mend }
+  return { store, own, other, replica, network, mend, split }
 }
 
 describe('etcd, with an endpoint of another cluster', { skip: NO_ETCD }, () => {
@@ -62,6 +63,32 @@ describe('etcd, with an endpoint of another cluster', { skip: NO_ETCD }, () => {
     const marks = [{ scope: SCOPE, mark: token('5') }]
     await assert.rejects(store.maintenance.prune(marks, token('5')), OTHER_CLUSTER)
     assert.equal((await other.read(SCOPE))?.mark, token('5'))
+  })
+
+  test('a prune that moves to the other cluster after its read deletes nothing there', async (t) => {
+    const { store, other, network, mend, split } = await startSplit(t)
+    const stranger = new Replica(other)
+    await stranger.commit({ opens: 'about' })
+    await stranger.raise(SCOPE, token('5'))
+    await stranger.end()
+    mend()
+    network.onSent = (chunk, client) => {
+      if (!chunk.includes(SCOPE)) return
+      network.onSent = undefined
+      split()
+      client.destroy()
+    }
+    const marks = [{ scope: SCOPE, mark: token('5') }]
+    await assert.rejects(store.maintenance.prune(marks, token('5')), OTHER_CLUSTER)
+    assert.equal((await other.read(SCOPE))?.mark, token('5'))
+  })
+
+  test('a restored copy that has evicted the session is not believed', async (t) => {
+    const { store, other, replica } = await startSplit(t)
+    const copied = new Replica(other, replica.session)
+    await copied.commit({ opens: 'about' })
+    await copied.end()
+    await assert.rejects(store.lease(SCOPE), OTHER_CLUSTER)
   })
 
   test('a replica inspects and halts the cluster that gets its commits', async (t) => {
