@@ -1,9 +1,10 @@
 import type { Clock } from '../../../base/clock.ts'
 import { ignoreStoreError, StoreError, type LeaseRow, type Store } from '../../store/store.ts'
 import type { ReplicaEvents } from './dependencies.ts'
+import type { CommitLoop } from './loop.ts'
 import type { Protocol } from './protocol.ts'
 
-/** A leader gives way once its reads have failed for this long. A reconnect takes less. */
+/** A failed read makes a leader give way once it has led for this long. A reconnect takes less. */
 export const GIVE_WAY_MS = 2_000
 
 /**
@@ -11,6 +12,12 @@ export const GIVE_WAY_MS = 2_000
  * would fill the store with the records of ended sessions.
  */
 const MAX_GIVE_WAY_MS = 60_000
+
+/**
+ * The longest time for which a replica leaves the leadership to others. None may take it, and
+ * holders cannot renew meanwhile. A replica with a waiting request bids much sooner.
+ */
+const MAX_ABSTAIN_MS = 2_000
 
 /**
  * Reads the leases for the leader of a shared store. Reads use another connection than commits, so
@@ -21,18 +28,25 @@ export class LeaseReader {
   onGivingWay: ((error: StoreError) => void) | undefined
   readonly #store: Store
   readonly #protocol: Protocol
+  readonly #loop: CommitLoop
   readonly #clock: Clock
   readonly #events: ReplicaEvents
   /** The last error, until a read succeeds. */
   #error: StoreError | undefined
-  #failingSince: number | undefined
   #giveWayMs = GIVE_WAY_MS
   /** Counts the pages. One from an earlier term may end after a later one, and then says nothing. */
   #pages = 0
 
-  constructor(store: Store, protocol: Protocol, clock: Clock, events: ReplicaEvents) {
+  constructor(
+    store: Store,
+    protocol: Protocol,
+    loop: CommitLoop,
+    clock: Clock,
+    events: ReplicaEvents,
+  ) {
     this.#store = store
     this.#protocol = protocol
+    this.#loop = loop
     this.#clock = clock
     this.#events = events
   }
@@ -49,7 +63,6 @@ export class LeaseReader {
    */
   async page(after: string | undefined, limit: number): Promise<LeaseRow[]> {
     const { election } = this.#protocol
-    const startedAt = this.#clock.now()
     const page = ++this.#pages
     const isCurrent = () => page === this.#pages && election.isLeader
     try {
@@ -58,7 +71,7 @@ export class LeaseReader {
       if (rows.length < limit && isCurrent()) this.#succeeded()
       return rows
     } catch (error) {
-      if (error instanceof StoreError && isCurrent()) this.#failed(error, startedAt)
+      if (error instanceof StoreError && isCurrent()) this.#failed(error)
       throw error
     }
   }
@@ -76,21 +89,25 @@ export class LeaseReader {
 
   #succeeded(): void {
     this.#error = undefined
-    this.#failingSince = undefined
     this.#giveWayMs = GIVE_WAY_MS
   }
 
-  #failed(error: StoreError, startedAt: number): void {
+  #failed(error: StoreError): void {
     const { election, peers, suspectMs } = this.#protocol
+    if (error.message !== this.#error?.message) this.#events.failed(error)
     this.#error = error
-    this.#failingSince ??= startedAt
-    this.#events.failed(error)
-    const isDue = this.#clock.now() - this.#failingSince >= this.#giveWayMs
-    if (!isDue || !peers.hasLiving(suspectMs)) return
-    this.#failingSince = undefined
+    if (election.ledMs < this.#giveWayMs || !peers.hasLiving(suspectMs)) return
     this.#giveWayMs = Math.min(2 * this.#giveWayMs, MAX_GIVE_WAY_MS)
     this.onGivingWay?.(error)
-    // Every replica that is alive commits within this time, and so learns that it can bid.
-    election.giveWay(suspectMs)
+    this.#giveWay(Math.min(suspectMs, MAX_ABSTAIN_MS))
+  }
+
+  #giveWay(abstainMs: number): void {
+    this.#protocol.election.giveWay(abstainMs)
+    this.#loop.schedule()
+    // The next renewal may be far off.
+    this.#clock.after(abstainMs, () => {
+      if (this.#protocol.planRenewal({ kind: 'leaderNeeded' })) this.#loop.schedule()
+    })
   }
 }

@@ -3,13 +3,14 @@ import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { GIVE_WAY_MS } from '../../../../src/core/fence/replica/lease-reader.ts'
 import { ignoreStoreError, StoreError } from '../../../../src/core/store/store.ts'
+import { SILENT } from '../../../support/simulation/world.ts'
 import { APPLY, FAIL, RENEWAL_MS, startReplica, TTL_MS, turn } from './shared.ts'
 
 const BID = { leads: { over: undefined } }
 const ABSTAINS_MS = 2 * RENEWAL_MS
 
-async function startUnableToRead(t: TestContext) {
-  const started = await startReplica({ leads: true })
+async function startUnableToRead(t: TestContext, sessionTtlMs = TTL_MS) {
+  const started = await startReplica({ leads: true, sessionTtlMs })
   const { replica, store, pass } = started
   const leases = t.mock.method(store, 'leases', () => Promise.reject(new StoreError('no slot')))
   const read = () => replica.leases(undefined, 9).catch(ignoreStoreError)
@@ -50,9 +51,24 @@ test('a replica that gave way leads again if no other does, and then waits twice
   const other = await join('other')
   for (const factor of [1, 2, 4]) {
     assert.equal(await keepReading(Infinity, other), factor * GIVE_WAY_MS)
-    await pass(ABSTAINS_MS + RENEWAL_MS)
+    await pass(ABSTAINS_MS + 50)
     assert.ok(replica.isLeading)
   }
+})
+
+test('a long session TTL does not prolong the time without a leader', async (t) => {
+  const { replica, store, join, keepReading, pass } = await startUnableToRead(t, 60 * TTL_MS)
+  const other = await join('other', { silenceMs: 60 * TTL_MS })
+  store.connected()
+  assert.equal(await keepReading(Infinity, other), GIVE_WAY_MS)
+  await pass(2_100)
+  assert.ok(replica.isLeading)
+})
+
+test('a read that keeps failing is reported once', async (t) => {
+  const failed = t.mock.method(SILENT, 'failed')
+  await (await startUnableToRead(t)).keepReading(GIVE_WAY_MS)
+  assert.equal(failed.mock.callCount(), 1)
 })
 
 test('a replica that gave way does not lead while the handover fails, and repeats it', async (t) => {
