@@ -9,6 +9,8 @@ import type { Problem } from '../diagnostics/views.ts'
 
 type Probe = () => ProbeResponse | Promise<ProbeResponse>
 
+export const NOT_LISTENING = 'not listening'
+
 export interface ProbeResponse {
   readonly status: number
   readonly type: string
@@ -29,7 +31,7 @@ export function createProbes(context: AdminContext): ReadonlyMap<string, Probe> 
       '/readyz',
       () => {
         if (unready()) return json(503, { status: 'stopping' })
-        if (!listening()) return json(503, { status: 'not listening' })
+        if (!listening()) return json(503, { status: NOT_LISTENING })
         // A wrong address or password for a shared store must stop a rollout while the older
         // replicas still work. While an SQLite store is locked, clients must go to the proxy that
         // holds the lock.

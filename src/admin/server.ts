@@ -16,6 +16,7 @@ import { Marks } from './queries/marks.ts'
 import { PAGE_HEADERS, readPage } from './page.ts'
 import { createProbes, reportFailure, type ProbeResponse } from './probes.ts'
 import { createRoutes } from './routes.ts'
+import { isHeldByStart } from './socket-holder.ts'
 
 export interface Admin {
   /** The admin port. */
@@ -69,18 +70,16 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
     await removeStaleBackups(data)
   }
 
+  /**
+   * The socket's process may be starting too, and then fail on its data port. No proxy would have
+   * the socket afterwards. A proxy that has started keeps its socket, also through a restart.
+   */
   const retrySocket = async (data: string) => {
-    for (const delayMs of SOCKET_RETRIES_MS) {
-      await sleep(delayMs, undefined, { ref: false })
-      if (listeners.isClosed) return
-      try {
-        await openSocket(data)
-        conditions.clear('adminSocketMissing')
-        return
-      } catch (error) {
-        if (!(error instanceof AddressInUseError)) return
-      }
-    }
+    do await sleep(RETRY_SOCKET_MS, undefined, { ref: false })
+    while (!listeners.isClosed && (await isHeldByStart(data)))
+    if (listeners.isClosed) return
+    await openSocket(data)
+    conditions.clear('adminSocketMissing')
   }
 
   return {
@@ -98,7 +97,8 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
         const line = { event: 'admin_socket_missing', err: error }
         const cause = `${message} (${messageOf(error)})`
         conditions.raise('adminSocketMissing', line, message, { cause })
-        if (error instanceof AddressInUseError) void retrySocket(data)
+        // If the retry fails, the condition stays.
+        if (error instanceof AddressInUseError) retrySocket(data).catch(() => undefined)
       }
     },
     reopenSocket: () => listeners.reopenSocket(dependencies.config().data),
@@ -109,12 +109,7 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
   }
 }
 
-/**
- * The delays between further attempts at a socket that is in use. Its process may be starting too,
- * and then fail on its data port. The attempts end, so that a proxy that restarts later gets its
- * own socket back.
- */
-const SOCKET_RETRIES_MS = [100, 200, 400, 800, 1_600, 3_200]
+const RETRY_SOCKET_MS = 100
 
 const NO_COMMANDS =
   'the admin commands (fencing-proxy show, release, backup …) cannot reach this proxy'

@@ -5,6 +5,7 @@ import net from 'node:net'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import type { Raised, Reloaded, ScopeView } from '../../src/diagnostics/views.ts'
+import { AdminListeners } from '../../src/admin/listeners.ts'
 import { AdminClient } from '../../src/cli/admin-client.ts'
 import { isDataDir } from '../../src/cli/data-dir.ts'
 import { assertCommand, stop } from '../support/cli/operator.ts'
@@ -133,6 +134,18 @@ describe('the socket in the data directory', () => {
     assert.equal((await requestSocket(first, '/healthz')).status, 200)
   })
 
+  test('a proxy that restarts gets its socket back from one that has started beside it', async (t) => {
+    const first = await start(t)
+    const { data } = first.config
+    // The second proxy asks the first whether it is starting, and then makes its last attempt.
+    const attempts = t.mock.method(AdminListeners.prototype, 'openSocket')
+    await start(t, {}, data)
+    await until(() => attempts.mock.callCount() === 2)
+    await assert.rejects(Promise.resolve(attempts.mock.calls[1]?.result), /in use/)
+    await first.close()
+    assert.deepEqual((await start(t, {}, data)).events('admin_socket_missing'), [])
+  })
+
   test('a start that fails on its data port leaves the socket to a proxy that started meanwhile', async (t) => {
     const data = await temporaryFolder(t)
     const listen = { host: '127.0.0.1', port: (await start(t)).port }
@@ -146,7 +159,9 @@ describe('the socket in the data directory', () => {
       syncBuiltinESMExports()
     })
 
+    const probes = t.mock.method(AdminListeners.prototype, 'isClosed', { getter: true })
     const proxy = await start(t, {}, data)
+    await until(() => probes.mock.callCount() > 2, 'it keeps asking')
     release()
     await failing
     await until(async () => !(await conditionsOf(proxy)).includes('warning admin_socket_missing'))

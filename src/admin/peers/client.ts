@@ -184,4 +184,4 @@ const NO_RECORDS = 'runs a release that keeps no records of its writes; upgrade 
 const NO_ADDRESS = 'has no known address; set advertise in its configuration'
 const NO_KEY = 'cannot be queried, because the store that holds the signing key does not respond'
 const NOT_A_PEER =
-  'rejects peer requests, or is not a replica; check that its advertise setting names its own data port, and that the clocks agree'
+  'rejects peer requests, or is not a replica; check that its advertise setting names its own data port, that it can read the store, and that the clocks agree'
