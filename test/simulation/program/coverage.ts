@@ -41,7 +41,7 @@ export class Coverage {
     })
     const width = String(this.histories).length + 1
     const row = (label: string, cells: readonly (string | number)[]) =>
-      label.padEnd(15) + cells.map((cell) => String(cell).padStart(Math.max(3, width))).join('')
+      label.padEnd(18) + cells.map((cell) => String(cell).padStart(Math.max(3, width))).join('')
     const pairs = FEATURES.map((one, i) =>
       row(
         `${String(i + 1).padStart(2)} ${one}`,

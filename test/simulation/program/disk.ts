@@ -88,7 +88,10 @@ export class Disk {
       const copy = structuredClone(message)
       if (isCall && health.outageEndsAt() > machine.now && machine.random.chance(0.5))
         toThread(1, () => toMain(1, () => outside.emit('message', FAILED)))
-      else toThread(drawDelayMs(machine, health), () => inside.emit('message', copy))
+      else {
+        const longMs = health.troubles.meet('longCall')?.ms ?? 0
+        toThread(drawDelayMs(machine, health) + longMs, () => inside.emit('message', copy))
+      }
     }
     const outside: EventEmitter = Object.assign(new EventEmitter(), {
       postMessage: deliver,

@@ -5,6 +5,7 @@ import type { Slot } from './cluster.ts'
 import { json, nextExternal } from './ownership.ts'
 import { dataFolderOf, drawLimits, SCOPES, SLOWEST_RATE, type Version } from './settings.ts'
 import type { Simulation } from './simulation.ts'
+import { inflictStoreFaults } from './store-faults.ts'
 import { FAULT } from './trace.ts'
 
 const FAULTS = [
@@ -46,7 +47,7 @@ export async function inflictFaults(
   except: readonly Fault[] = [],
 ): Promise<void> {
   const { machine, random, cluster } = simulation
-  const inProgress: Promise<void>[] = []
+  const inProgress = [inflictStoreFaults(simulation, until)]
   const restarting = new Set<Slot>()
   while (machine.now < until) {
     await simulation.sleepUpTo(5_000)

@@ -39,6 +39,15 @@ export const FEATURES = [
   'apiDown',
   'drift',
   'clockJump',
+  // Between a replica and a store that works. `troubles.ts` describes them.
+  'failingReads',
+  'slowReads',
+  'outdatedReads',
+  'partialCommits',
+  'longCall',
+  'repeatedNotices',
+  'lateNotices',
+  'reconnect',
   // What operators do. `retime`, `rename` and `addRoute` are reloads.
   'stop',
   'retime',
@@ -68,10 +77,17 @@ const NEEDS: Readonly<Partial<Record<Feature, Feature>>> = {
   // With leases, no write can raise a mark.
   reset: 'external',
   flood: 'external',
+  failingReads: 'shared',
+  slowReads: 'shared',
+  outdatedReads: 'shared',
+  partialCommits: 'shared',
+  repeatedNotices: 'shared',
+  lateNotices: 'shared',
+  reconnect: 'shared',
 }
 
 /** These take much time, or hide other faults. */
-const RARE: readonly Feature[] = ['flood', 'reset', 'resume']
+const RARE: readonly Feature[] = ['flood', 'reset', 'resume', 'longCall']
 
 export function drawFeatures(random: Random): ReadonlySet<Feature> {
   const drawn = new Set<Feature>([

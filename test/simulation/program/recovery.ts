@@ -15,9 +15,9 @@ import { put, sendWrite } from './requests.ts'
 import { allowedWorkMs, SCOPES, type Scope } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 import { FAULT } from './trace.ts'
+import { Troubles } from './troubles.ts'
 
 const INTERRUPTED = new StoreError('the command is interrupted')
-const HEALTHY = { outageEndsAt: () => 0, isSlow: () => false }
 const NO_EVENTS = { died: () => undefined, failed: () => undefined, warned: () => undefined }
 
 /** How long any write so far may take effect after its replica is gone. */
@@ -42,7 +42,8 @@ export async function resetWrongToken(simulation: Simulation): Promise<void> {
   const to = nextExternal(simulation, scope).token
   const settleMs = longestSettleMs(simulation)
   const request = { scope, to, by: 'operator', lastGrant: undefined, areLeasesOn: false, settleMs }
-  const opened = await cluster.disk?.open(HEALTHY, NO_EVENTS)
+  const healthy = { outageEndsAt: () => 0, isSlow: () => false, troubles: new Troubles(random) }
+  const opened = await cluster.disk?.open(healthy, NO_EVENTS)
   const store = opened?.store ?? cluster.store
   await reset(store, request, (message) => trace.note(FAULT, `reset: ${message}`)).then(
     (from) => {
