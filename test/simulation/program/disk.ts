@@ -24,6 +24,8 @@ export class Disk {
   #crashes = 0
   /** The thread's end of its port, while it has the file open. */
   #thread: EventEmitter | undefined
+  /** Ends the latest thread, as an uncaught error in it does. Call it after `open`. */
+  killThread: () => void = () => undefined
 
   constructor(machine: Machine) {
     this.#machine = machine
@@ -73,8 +75,15 @@ export class Disk {
   #startThread(health: Health): Worker {
     const machine = this.#machine
     const [toThread, toMain] = [this.#channel(), this.#channel()]
+    let isDead = false
+    const receive = (message: object) => isDead || inside.emit('message', message)
+    this.killThread = () => {
+      isDead = true
+      toMain(1, () => outside.emit('exit', 1))
+    }
     const inside = Object.assign(new EventEmitter(), {
       postMessage: (message: FromThread) => {
+        if (message.kind === 'opened') this.#thread = inside
         const copy = structuredClone(message)
         toMain(drawDelayMs(machine, health), () => outside.emit('message', copy))
       },
@@ -87,10 +96,10 @@ export class Disk {
       const isCall = 'method' in message && message.method !== 'close'
       const copy = structuredClone(message)
       if (isCall && health.outageEndsAt() > machine.now && machine.random.chance(0.5))
-        toThread(1, () => toMain(1, () => outside.emit('message', FAILED)))
+        toThread(1, () => isDead || toMain(1, () => outside.emit('message', FAILED)))
       else {
         const longMs = health.troubles.meet('longCall')?.ms ?? 0
-        toThread(drawDelayMs(machine, health) + longMs, () => inside.emit('message', copy))
+        toThread(drawDelayMs(machine, health) + longMs, () => receive(copy))
       }
     }
     const outside: EventEmitter = Object.assign(new EventEmitter(), {
@@ -98,7 +107,6 @@ export class Disk {
       ref: () => undefined,
       unref: () => undefined,
     })
-    this.#thread = inside
     waitForFile(inside as unknown as MessagePort)
     return outside as unknown as Worker
   }

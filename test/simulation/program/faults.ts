@@ -5,6 +5,7 @@ import type { Slot } from './cluster.ts'
 import { json, nextExternal } from './ownership.ts'
 import { dataFolderOf, drawLimits, SCOPES, SLOWEST_RATE, type Version } from './settings.ts'
 import type { Simulation } from './simulation.ts'
+import { startWithFaults } from './start-faults.ts'
 import { inflictStoreFaults } from './store-faults.ts'
 import { FAULT } from './trace.ts'
 
@@ -83,7 +84,7 @@ async function inflict(
     case 'stop':
       await end(simulation, slot, fault)
       await machine.sleep(ms / 4)
-      return cluster.start(slot)
+      return startWithFaults(simulation, slot)
     case 'pause':
       trace.note(FAULT, `replica ${slot.index} is paused for ${Math.round(ms)} ms`)
       checker.disrupted(ms)

@@ -48,6 +48,14 @@ export const FEATURES = [
   'repeatedNotices',
   'lateNotices',
   'reconnect',
+  // During a start. Its ports open late, and its data directory is slow or hangs.
+  'slowStart',
+  'busyPort',
+  'killInStart',
+  'stopInStart',
+  'reloadInStart',
+  // The thread of the SQLite store dies.
+  'fatalInStart',
   // What operators do. `retime`, `rename` and `addRoute` are reloads.
   'stop',
   'retime',
@@ -84,6 +92,7 @@ const NEEDS: Readonly<Partial<Record<Feature, Feature>>> = {
   repeatedNotices: 'shared',
   lateNotices: 'shared',
   reconnect: 'shared',
+  fatalInStart: 'sqlite',
 }
 
 /** These take much time, or hide other faults. */
@@ -104,6 +113,11 @@ export function drawFeatures(random: Random): ReadonlySet<Feature> {
 
 /** Whether a history can have both features. */
 export function areCompatible(one: Feature, other: Feature): boolean {
-  const all = [one, other, NEEDS[one], NEEDS[other]]
+  const all = [one, other].flatMap(withNeeds)
   return !ALTERNATIVES.some((pair) => pair.every((feature) => all.includes(feature)))
+}
+
+function withNeeds(feature: Feature): Feature[] {
+  const needed = NEEDS[feature]
+  return needed === undefined ? [feature] : [feature, ...withNeeds(needed)]
 }
