@@ -6,7 +6,7 @@ import { json, nextExternal } from './ownership.ts'
 import { dataFolderOf, drawLimits, SCOPES, SLOWEST_RATE, type Version } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 import { startWithFaults } from './start-faults.ts'
-import { inflictStoreFaults } from './store-faults.ts'
+import { cutOff, inflictStoreFaults, loseResponses } from './store-faults.ts'
 import { FAULT } from './trace.ts'
 
 const FAULTS = [
@@ -125,22 +125,6 @@ export async function end({ cluster, checker }: Simulation, slot: Slot, how: 'ki
   if (how === 'kill') cluster.kill(slot)
   else if (await cluster.stop(slot)) return
   checker.disrupted(0)
-}
-
-export function cutOff({ machine, trace, checker }: Simulation, slot: Slot, ms: number): void {
-  trace.note(FAULT, `replica ${slot.index} loses the store for ${Math.round(ms)} ms`)
-  checker.disrupted(ms)
-  slot.outageEndsAt = Math.max(slot.outageEndsAt, machine.now + ms)
-}
-
-export function loseResponses(
-  { machine, trace, checker }: Simulation,
-  slot: Slot,
-  ms: number,
-): void {
-  trace.note(FAULT, `replica ${slot.index} loses the responses to raises for ${Math.round(ms)} ms`)
-  checker.disrupted(ms)
-  slot.lossEndsAt = Math.max(slot.lossEndsAt, machine.now + ms)
 }
 
 export function jumpClock({ random, trace }: Simulation, slot: Slot): void {

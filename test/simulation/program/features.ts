@@ -31,10 +31,13 @@ export const FEATURES = [
   'endless',
   'reads',
   'keptAlive',
+  'staleWorker',
   // Failures.
   'kill',
   'pause',
   'outage',
+  // One replica loses the store and the workers, for long enough to be evicted.
+  'partition',
   'slowStore',
   'apiDown',
   'drift',
@@ -85,6 +88,7 @@ const NEEDS: Readonly<Partial<Record<Feature, Feature>>> = {
   // With leases, no write can raise a mark.
   reset: 'external',
   flood: 'external',
+  partition: 'shared',
   failingReads: 'shared',
   slowReads: 'shared',
   outdatedReads: 'shared',

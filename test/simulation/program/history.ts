@@ -10,6 +10,7 @@ import { resetWrongToken, resumeLostStore } from './recovery.ts'
 import { createRandom } from '../../support/simulation/seeds.ts'
 import { Simulation, type Options } from './simulation.ts'
 import { checkSlowStop } from './slow-stop.ts'
+import { repeatOldTokens } from './stale-worker.ts'
 import { FAULT, type Rule, type Violation } from './trace.ts'
 import { work } from './worker.ts'
 
@@ -42,13 +43,17 @@ const MAX_MS = 1_000_000
 const PRUNING_EVERY = 2
 
 export async function runHistory(seed: number, options: Options): Promise<History> {
-  const { aimedOnly, defect } = options
+  const { aimedOnly, isUnaimed, defect } = options
   const isExternal = drawFeatures(createRandom(seed)).has('external')
   if (defect?.isInPruning === true) {
     const simulation = new Simulation(seed, options)
     return isExternal ? runPruning(simulation) : run(simulation, start)
   }
-  const first = await run(new Simulation(seed, options), aimedOnly === true ? begin : play)
+  const first = await run(new Simulation(seed, options), async (simulation) => {
+    await start(simulation)
+    if (isUnaimed !== true) await playAimedOrders(simulation)
+    if (aimedOnly !== true) await play(simulation)
+  })
   const prunes =
     isExternal && seed % PRUNING_EVERY === 0 && aimedOnly !== true && defect === undefined
   if (!prunes || first.violation !== undefined) return first
@@ -96,21 +101,15 @@ async function start(simulation: Simulation): Promise<void> {
   for (const slot of cluster.slots) await cluster.start(slot)
 }
 
-async function begin(simulation: Simulation): Promise<void> {
-  await start(simulation)
-  await playAimedOrders(simulation)
-}
-
 async function play(simulation: Simulation): Promise<void> {
   const { machine, cluster, trace, checker } = simulation
-  await begin(simulation)
   cluster.isStoreSlow = simulation.uses('slowStore')
   const workers = Array.from({ length: WORKERS }, () => work(simulation))
 
-  await inflictFaults(simulation, machine.now + FAULTS_MS)
+  await playFaults(simulation)
   if (simulation.uses('reset')) await resetWrongToken(simulation)
   if (simulation.uses('resume')) await resumeLostStore(simulation)
-  await inflictFaults(simulation, machine.now + FAULTS_MS)
+  await playFaults(simulation)
 
   trace.note(FAULT, 'the faults are over')
   simulation.isCalm = true
@@ -122,6 +121,11 @@ async function play(simulation: Simulation): Promise<void> {
   await checkPromptness(simulation)
   if (simulation.has('leases')) await checkHolders(simulation)
   checker.checkRepetitions()
+}
+
+async function playFaults(simulation: Simulation): Promise<void> {
+  const faults = inflictFaults(simulation, simulation.machine.now + FAULTS_MS)
+  await Promise.all([faults, repeatOldTokens(simulation, faults)])
 }
 
 /** Restarts and reloads at moments that chance would seldom draw. */

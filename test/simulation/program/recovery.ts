@@ -9,22 +9,17 @@ import { resumeFile } from '../../../src/stores/sqlite/resume.ts'
 import { ignoreStoreError, StoreError } from '../../../src/core/store/store.ts'
 import type { Ownership } from './checker.ts'
 import type { Disk } from './disk.ts'
-import { cutOff, end } from './faults.ts'
+import { end } from './faults.ts'
 import { nextExternal } from './ownership.ts'
 import { put, sendWrite } from './requests.ts'
-import { allowedWorkMs, SCOPES, type Scope } from './settings.ts'
+import { longestSettleMs, SCOPES, type Scope } from './settings.ts'
 import type { Simulation } from './simulation.ts'
+import { cutOff } from './store-faults.ts'
 import { FAULT } from './trace.ts'
 import { Troubles } from './troubles.ts'
 
 const INTERRUPTED = new StoreError('the command is interrupted')
 const NO_EVENTS = { died: () => undefined, failed: () => undefined, warned: () => undefined }
-
-/** How long any write so far may take effect after its replica is gone. */
-function longestSettleMs({ cluster }: Simulation): number {
-  const routes = ['jobs', 'drafts', 'bulk'] as const
-  return Math.max(...cluster.versions.map(({ limits }) => allowedWorkMs(limits, routes)))
-}
 
 /** A wrong token locks the owners out. An operator lowers the mark, while no replica uses the store. */
 export async function resetWrongToken(simulation: Simulation): Promise<void> {
@@ -40,7 +35,7 @@ export async function resetWrongToken(simulation: Simulation): Promise<void> {
   await machine.sleep(1_000)
 
   const to = nextExternal(simulation, scope).token
-  const settleMs = longestSettleMs(simulation)
+  const settleMs = longestSettleMs(cluster.versions)
   const request = { scope, to, by: 'operator', lastGrant: undefined, areLeasesOn: false, settleMs }
   const healthy = { outageEndsAt: () => 0, isSlow: () => false, troubles: new Troubles(random) }
   const opened = await cluster.disk?.open(healthy, NO_EVENTS)
@@ -79,7 +74,7 @@ export async function resumeLostStore(simulation: Simulation): Promise<void> {
 
   const generation = tokens.generation + 1n
   const floor = joinToken(generation, 0n)
-  const silenceMs = fixed.sessionTtlMs + longestSettleMs(simulation)
+  const silenceMs = fixed.sessionTtlMs + longestSettleMs(cluster.versions)
   checker.disrupted(silenceMs)
   for (const scope of SCOPES) checker.issued(scope, floor)
   const report = (message: string) => trace.note(FAULT, `store resume: ${message}`)

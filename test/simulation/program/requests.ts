@@ -13,7 +13,7 @@ const NO_END_MS = 120_000
 const ANY_PATHS = ['/', '/silences', '/silence/7/', '/a%2Fb;c'] as const
 
 export interface Sending {
-  /** Default: any replica. */
+  /** Default: any replica that the workers can reach. */
   readonly slot?: Slot
   /** Without it, the client waits for the end. */
   readonly patienceMs?: number | undefined
@@ -27,7 +27,7 @@ export async function send(
   name: string,
   what: string,
   request: Request,
-  { slot = simulation.random.pick(simulation.cluster.slots), patienceMs }: Sending = {},
+  { slot = simulation.pickSlot(), patienceMs }: Sending = {},
 ): Promise<Response> {
   const { machine, trace } = simulation
   trace.note(name, `${what} at replica ${slot.index}`)
@@ -56,7 +56,7 @@ export interface WriteRequest extends Request, Pick<Write, 'routes'> {
 export async function sendWrite(
   simulation: Simulation,
   { routes, owned, kind = 'fenced', ...request }: WriteRequest,
-  { slot = simulation.random.pick(simulation.cluster.slots), patienceMs }: Sending = {},
+  { slot = simulation.pickSlot(), patienceMs }: Sending = {},
 ): Promise<Response & { readonly name: string }> {
   const { machine, checker, random } = simulation
   const name = simulation.name('write')

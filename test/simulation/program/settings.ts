@@ -205,6 +205,12 @@ export function allowedWorkMs(
   return Math.max(...routes.map((route) => limits.routeSettleMs[route] ?? limits.settleMs ?? auto))
 }
 
+/** How long a write under any of these versions may take effect after its replica is gone. */
+export function longestSettleMs(versions: readonly Version[]): number {
+  const routes = ['jobs', 'drafts', 'bulk'] as const
+  return Math.max(...versions.map(({ limits }) => allowedWorkMs(limits, routes)))
+}
+
 /** A replica's clock may be this much slower than another. The API's limits hold on the fastest, which is true time. */
 export const SLOWEST_RATE = 0.9
 

@@ -1,8 +1,8 @@
-/** Draws the troubles between the replicas and their store. They overlap with all other faults. */
+/** Failures between the replicas and their store. They overlap with those of `faults.ts`. */
 import { MemoryStore } from '../../support/stores/memory.ts'
 import { call } from './client.ts'
 import type { Slot } from './cluster.ts'
-import { dataFolderOf } from './settings.ts'
+import { dataFolderOf, longestSettleMs } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 import { READ_TIMEOUT_MS } from './store-link.ts'
 import { FAULT } from './trace.ts'
@@ -13,6 +13,9 @@ const PERIOD_MS = 8_000
 
 /** How long a long call waits for the replica to call the store. */
 const NEXT_CALL_MS = 1_000
+
+/** After a partition, a load balancer needs this long to find the replica healthy again. */
+const READMITTED_MS = 2_000
 
 /** Resolves soon after the time `until`, when every trouble is over. */
 export async function inflictStoreFaults(simulation: Simulation, until: number): Promise<void> {
@@ -41,6 +44,7 @@ export async function inflictStoreFaults(simulation: Simulation, until: number):
     repeat('lateNotices', some),
     repeat('reconnect', () => ({})),
     simulation.has('longCall') && prolongCall(simulation, until),
+    simulation.uses('partition') && partition(simulation, until),
   ])
 }
 
@@ -50,14 +54,17 @@ async function inflict<K extends Kind>(
   trouble: Trouble<K>,
   ms: number,
 ): Promise<void> {
-  const { machine, random, cluster, trace } = simulation
+  const { machine, random, cluster, trace, fixed } = simulation
   const slots = random.pick<typeof cluster.slots>([[random.pick(cluster.slots)], cluster.slots])
+  // A switchover also interrupts the commits. If the sessions lapse, the next leader has to read.
+  const outageMs = kind === 'outdatedReads' && random.chance(0.5) ? fixed.sessionTtlMs : 0
+  if (outageMs > 0) for (const slot of slots) cutOff(simulation, slot, outageMs)
   for (const { index, troubles } of slots) {
-    trace.note(FAULT, `replica ${index} has ${kind} for ${Math.round(ms)} ms`)
+    trace.note(FAULT, `replica ${index} has ${kind} for ${Math.round(outageMs + ms)} ms`)
     troubles.begin(kind, trouble)
   }
   if (kind.endsWith('Reads')) void listScopes(simulation, slots[0])
-  await machine.sleep(ms)
+  await machine.sleep(outageMs + ms)
   for (const { troubles } of slots) troubles.end(kind)
   if (kind === 'slowReads') await machine.sleep(READ_TIMEOUT_MS)
 }
@@ -81,4 +88,32 @@ async function prolongCall(simulation: Simulation, until: number): Promise<void>
   await machine.sleep(NEXT_CALL_MS)
   troubles.end('longCall')
   await machine.sleep(ms)
+}
+
+async function partition(simulation: Simulation, until: number): Promise<void> {
+  const { machine, random, cluster, fixed } = simulation
+  await simulation.sleepUpTo((until - machine.now) / 2)
+  const slot = random.pick(cluster.slots)
+  const silenceMs = fixed.sessionTtlMs + longestSettleMs([cluster.version])
+  const ms = silenceMs + random.fraction() * 4_000
+  cutOff(simulation, slot, ms)
+  simulation.isolated = slot
+  await machine.sleep(ms + READMITTED_MS)
+  simulation.isolated = undefined
+}
+
+export function cutOff({ machine, trace, checker }: Simulation, slot: Slot, ms: number): void {
+  trace.note(FAULT, `replica ${slot.index} loses the store for ${Math.round(ms)} ms`)
+  checker.disrupted(ms)
+  slot.outageEndsAt = Math.max(slot.outageEndsAt, machine.now + ms)
+}
+
+export function loseResponses(
+  { machine, trace, checker }: Simulation,
+  slot: Slot,
+  ms: number,
+): void {
+  trace.note(FAULT, `replica ${slot.index} loses the responses to raises for ${Math.round(ms)} ms`)
+  checker.disrupted(ms)
+  slot.lossEndsAt = Math.max(slot.lossEndsAt, machine.now + ms)
 }
