@@ -1,7 +1,9 @@
 /** Proxies with one deliberate defect each. The simulation must find them all, or its silence would prove nothing. */
+import fs from 'node:fs'
 import { monotonicClock } from '../../../src/base/clock.ts'
 import type { Token } from '../../../src/base/token.ts'
 import { Barrier } from '../../../src/core/fence/barrier.ts'
+import { Replica, type PeerHooks } from '../../../src/core/fence/replica/replica.ts'
 import type { Write } from '../../../src/core/fence/write.ts'
 import { BufferedUpload } from '../../../src/core/proxy/upstream/buffered-upload.ts'
 import type { Outgoing } from '../../../src/core/proxy/upstream/exchange.ts'
@@ -13,6 +15,7 @@ import type { Store } from '../../../src/core/store/store.ts'
 import { withCalls } from '../../support/store.ts'
 import * as stores from '../torture/broken/stores.ts'
 import { BROKEN, withFacts } from '../torture/broken/variants.ts'
+import type { Feature } from './features.ts'
 
 export interface Defect {
   readonly builders?: Partial<Builders>
@@ -22,6 +25,10 @@ export interface Defect {
   readonly afterResume?: string
   /** Only the history of `pruning.ts` can find it. */
   readonly isInPruning?: true
+  /** Changes the program's classes, for all histories of this process. */
+  readonly patch?: () => void
+  /** Random faults must find it by a rule of safety, in a history with these features. */
+  readonly needs?: readonly Feature[]
 }
 
 const withoutBuffer: Builders['forwarder'] = (settings) => {
@@ -87,6 +94,31 @@ function admittingTheFloor(store: Store): Store {
   })
 }
 
+/** The leader believes whichever server answers its read of the leases. */
+function withoutProof(store: Store): Store {
+  return withCalls(store, { leases: (after, limit) => store.leases(after, limit) })
+}
+
+const NO_HOOKS: PeerHooks = {
+  wanted: () => undefined,
+  notified: () => undefined,
+  abortAll: () => undefined,
+  evicted: () => undefined,
+}
+
+/**
+ * A replica of a shared store commits at once, but the fence and the lease service receive its events only when the
+ * data directory has responded. The session has its address, so only the writes and leases can show the defect.
+ */
+function commitEarly(): void {
+  const start = Reflect.get(Replica.prototype, 'start')
+  Replica.prototype.start = function (hooks, leader, address) {
+    if (address === undefined) return start.call(this, hooks, leader)
+    void fs.promises.readdir('.').then(() => start.call(this, hooks, leader, address))
+    return start.call(this, NO_HOOKS, undefined, address)
+  }
+}
+
 export const DEFECTS: Readonly<Record<string, Defect>> = {
   'no-barrier': { builders: BROKEN['barrier off'] },
   'no-settling': { builders: BROKEN['settling off'] },
@@ -111,6 +143,8 @@ export const DEFECTS: Readonly<Record<string, Defect>> = {
   'short-settle': { builders: { barrier: (...args) => new SettlingTooBriefly(...args) } },
   'last-settle-at-stop': { builders: { barrier: (...args) => new RecordingLastSettle(...args) } },
   'new-ttl-forgotten': { store: forgettingNewTtl },
+  'early-commit': { patch: commitEarly, needs: ['slowStart', 'partition', 'staleWorker'] },
+  'unproven-read': { store: withoutProof, needs: ['leases', 'outdatedReads'] },
   'floor-admits-its-token': { store: admittingTheFloor, isInPruning: true },
   'generation-in-known-scopes': {
     afterResume: 'DROP TABLE lowest_generation; DELETE FROM issue_floor; PRAGMA user_version = 6',

@@ -17,6 +17,8 @@ const USAGE = `Usage: npm run simulate -- [options]
   --histories N    how many histories to run, instead of --seconds
   --seeds LIST     run only these seeds, with commas between
   --aimed          run only the aimed orders with which each history begins
+  --unaimed        leave those orders out
+  --rules LIST     report only violations of these rules; another one just ends its history
   --keep-going     do not stop at the first violation
   --trace          print every event, and the logs of the replicas
   --digests        print a digest of each history
@@ -41,8 +43,10 @@ function readOptions() {
       histories: string,
       seeds: string,
       defect: string,
+      rules: string,
       'keep-going': boolean,
       aimed: boolean,
+      unaimed: boolean,
       trace: boolean,
       digests: boolean,
       help: boolean,
@@ -56,6 +60,11 @@ function readOptions() {
     throw new Error('--seeds excludes --seed and --histories')
   if (values.defect !== undefined && !Object.hasOwn(DEFECTS, values.defect))
     throw new Error(`--defect must be one of ${Object.keys(DEFECTS).join(', ')}`)
+  if (values.aimed === true && values.unaimed === true)
+    throw new Error('--aimed excludes --unaimed')
+  const rules = values.rules?.split(',') ?? Object.keys(RULES)
+  if (!rules.every((rule) => Object.hasOwn(RULES, rule)))
+    throw new Error(`--rules must list numbers from 1 to ${Object.keys(RULES).length}`)
   const seeds = values.seeds?.split(',').map((text) => number('seeds', text))
   const first = number('seed', values.seed ?? String(Math.floor(Math.random() * 1e9)))
   const histories =
@@ -63,6 +72,7 @@ function readOptions() {
   const seconds = values.seconds ?? (histories === undefined ? '60' : undefined)
   return {
     ...values,
+    rules: rules.map(Number),
     seedOf: (i: number) => seeds?.[i] ?? first + i,
     histories: histories ?? Infinity,
     seconds: seconds === undefined ? Infinity : number('seconds', seconds),
@@ -82,21 +92,25 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
   const elapsed = () => process.uptime() - began
   const totals = () =>
     `${Math.round(elapsed())} s: ${coverage.histories} histories from seed ${options.seedOf(0)}, ${coverage.writes} writes, ${violations} violations`
+  const defect = DEFECTS[options.defect ?? '']
+  defect?.patch?.()
   let violations = 0
   let progressAt = PROGRESS_SECONDS
   while (coverage.histories < options.histories && elapsed() < options.seconds) {
     const seed = options.seedOf(coverage.histories)
     const history = await runHistory(seed, {
       print: options.trace === true ? print : undefined,
-      defect: DEFECTS[options.defect ?? ''],
+      defect,
       aimedOnly: options.aimed,
+      isUnaimed: options.unaimed,
     })
     coverage.add(history)
     if (options.digests === true) print(`seed ${seed}: ${history.digest}`)
-    if (history.violation !== undefined) {
+    if (history.violation !== undefined && options.rules.includes(history.violation.rule)) {
       violations++
-      const defect = options.defect === undefined ? '' : ` --defect ${options.defect}`
-      printViolation(seed, history.violation, defect)
+      const unaimed = options.unaimed === true ? ' --unaimed' : ''
+      const broken = options.defect === undefined ? '' : ` --defect ${options.defect}`
+      printViolation(seed, history.violation, unaimed + broken)
       if (options['keep-going'] !== true) break
     }
     if (elapsed() < progressAt) continue
@@ -104,7 +118,8 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
     print(totals())
   }
   if (violations === 0 && coverage.histories > 1) print(`\n${coverage.report().join('\n')}\n`)
-  const gaps = coverage.histories < LONG_RUN || options.aimed === true ? [] : coverage.gaps
+  const isPartial = options.aimed === true || options.unaimed === true
+  const gaps = coverage.histories < LONG_RUN || isPartial ? [] : coverage.gaps
   if (gaps.length > 0) print(`Never exercised: ${gaps.join(', ')}`)
   print(totals())
   return violations === 0 && gaps.length === 0

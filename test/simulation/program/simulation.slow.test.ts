@@ -21,6 +21,8 @@ test('a wrong option is refused', async () => {
     ['--seed', 'x'],
     ['--defect', 'none'],
     ['--seeds', '1', '--seed', '2'],
+    ['--rules', '1,x'],
+    ['--aimed', '--unaimed'],
     ['--x'],
   ]) {
     assert.equal((await simulate(...args)).code, 2)

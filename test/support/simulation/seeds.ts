@@ -5,30 +5,29 @@ import { Random } from './random.ts'
 export const createRandom = (seed: number) => new Random(Math.imul(seed, 0x9e3779b1))
 
 /** Together they have every feature. */
-export const COVERING_SEEDS = [4, 14, 26, 30, 89, 113, 204, 263]
+export const COVERING_SEEDS = [12, 28, 50, 113, 162, 191, 254, 328]
 
 /** Where the search for each of `DEFECTS` begins. The default is 1. */
 export const FOUND_DEFECTS: Readonly<Record<string, number>> = {
-  'ends-with-client': 4,
+  'ends-with-client': 2,
   'final-202': 2,
-  'final-early-response': 17,
-  'final-early-401': 53,
-  'open-challenge': 22,
-  'final-grpc-timeout': 36,
-  'settles-in-first-scope': 2,
+  'final-early-response': 11,
+  'final-early-401': 54,
+  'open-challenge': 11,
+  'final-grpc-timeout': 11,
+  'settles-in-first-scope': 3,
   'early-grant': 2,
-  'early-eviction': 14,
-  'settle-lost-at-stop': 3,
-  'no-buffer': 6,
-  'no-drift-margin': 14,
-  'wall-clock': 9,
-  'endless-response': 4,
-  'short-settle': 2,
-  'last-settle-at-stop': 3,
-  'new-ttl-forgotten': 25,
-  'floor-admits-its-token': 8,
-  'generation-in-known-scopes': 164,
-  'resume-forgets-its-wait': 714,
+  'settle-lost-at-stop': 4,
+  'no-buffer': 4,
+  'no-drift-margin': 27,
+  'wall-clock': 5,
+  'endless-response': 2,
+  'last-settle-at-stop': 33,
+  'new-ttl-forgotten': 61,
+  'early-commit': 299,
+  'unproven-read': 85,
+  'generation-in-known-scopes': 182,
+  'resume-forgets-its-wait': 164,
 }
 
 /** The same for the defects in the findings. */

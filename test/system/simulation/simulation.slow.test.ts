@@ -3,8 +3,13 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { simulate, simulateFindings } from '../../simulation/program/command.ts'
 import { DEFECTS } from '../../simulation/program/defects.ts'
+import { drawFeatures, type Feature } from '../../simulation/program/features.ts'
 import { DEFECTS as DEFECTS_IN_FINDINGS } from '../../simulation/program/findings/defects.ts'
-import { FOUND_DEFECTS, FOUND_DEFECTS_IN_FINDINGS } from '../../support/simulation/seeds.ts'
+import {
+  createRandom,
+  FOUND_DEFECTS,
+  FOUND_DEFECTS_IN_FINDINGS,
+} from '../../support/simulation/seeds.ts'
 import { IS_FULL_RUN, LONG_ROUND } from '../../support/full-run.ts'
 
 test('fixed seeds break no rule, and a seed has the same history in any process', async () => {
@@ -24,7 +29,8 @@ test('fixed seeds break no rule, and a seed has the same history in any process'
 const CHEAPEST_DEFECT = 'no-barrier'
 
 describe('the simulation finds a proxy with the defect', () => {
-  for (const defect of Object.keys(DEFECTS)) {
+  for (const [defect, { needs }] of Object.entries(DEFECTS)) {
+    if (needs !== undefined) continue
     test(defect, { skip: defect !== CHEAPEST_DEFECT && LONG_ROUND }, async () => {
       // If the code changes the histories, a later seed finds it.
       const seed = String(FOUND_DEFECTS[defect] ?? 1)
@@ -45,6 +51,40 @@ describe('the simulation finds a proxy with the defect', () => {
         output,
         new RegExp(`npm run simulate -- --seeds \\d+ --defect ${defect} --trace`),
       )
+    })
+  }
+})
+
+/** These say that a write landed too early or too late, or that a lease had two holders. */
+const RULES_OF_SAFETY = '1,2,5,7,8,16'
+
+/**
+ * A change to the program gives each seed another history, but the same features. One in ten or twenty seeds with the
+ * right features finds its defect, so this many do not all miss it. The run ends with the first that finds it.
+ */
+const CANDIDATES = 300
+
+function seedsWith(needs: readonly Feature[], first: number): number[] {
+  const seeds: number[] = []
+  for (let seed = first; seeds.length < CANDIDATES; seed++) {
+    const features = drawFeatures(createRandom(seed))
+    if (needs.every((feature) => features.has(feature))) seeds.push(seed)
+  }
+  return seeds
+}
+
+describe('random faults alone break a rule of safety in a proxy with the defect', () => {
+  for (const [defect, { needs }] of Object.entries(DEFECTS)) {
+    if (needs === undefined) continue
+    test(defect, async () => {
+      const seeds = seedsWith(needs, FOUND_DEFECTS[defect] ?? 1).join()
+      const search = ['--unaimed', '--rules', RULES_OF_SAFETY, '--seeds', seeds]
+      const { code, output } = await simulate('--defect', defect, ...search)
+      assert.equal(code, 1, output)
+      const seed = /^Seed (\d+) breaks rule/m.exec(output)?.[1]
+      assert.ok(seed !== undefined, output)
+      const intact = await simulate('--unaimed', '--seeds', seed)
+      assert.equal(intact.code, 0, intact.output)
     })
   }
 })
