@@ -16,7 +16,7 @@ import { Marks } from './queries/marks.ts'
 import { PAGE_HEADERS, readPage } from './page.ts'
 import { createProbes, reportFailure, type ProbeResponse } from './probes.ts'
 import { createRoutes } from './routes.ts'
-import { isHeldByStart } from './socket-holder.ts'
+import { askHolder } from './socket-holder.ts'
 
 export interface Admin {
   /** The admin port. */
@@ -72,12 +72,15 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
 
   /**
    * The socket's process may be starting too, and then fail on its data port. No proxy would have
-   * the socket afterwards. A proxy that has started keeps its socket, also through a restart.
+   * the socket afterwards. Once that process has started, the socket is left to it.
    */
   const retrySocket = async (data: string) => {
-    do await sleep(RETRY_SOCKET_MS, undefined, { ref: false })
-    while (!listeners.isClosed && (await isHeldByStart(data)))
-    if (listeners.isClosed) return
+    let holder = await askHolder(data)
+    while (holder === 'starting' && !listeners.isClosed) {
+      await sleep(ASK_HOLDER_MS, undefined, { ref: false })
+      holder = await askHolder(data)
+    }
+    if (holder !== 'gone' || listeners.isClosed) return
     await openSocket(data)
     conditions.clear('adminSocketMissing')
   }
@@ -109,7 +112,7 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
   }
 }
 
-const RETRY_SOCKET_MS = 100
+const ASK_HOLDER_MS = 100
 
 const NO_COMMANDS =
   'the admin commands (fencing-proxy show, release, backup …) cannot reach this proxy'

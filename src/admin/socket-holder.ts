@@ -4,21 +4,20 @@ import { text } from 'node:stream/consumers'
 import { NOT_LISTENING } from './probes.ts'
 import { shortSocketPath } from './socket-path.ts'
 
-const RESPONSE_MS = 5_000
-
-/** Whether the admin socket in `folder` belongs to a proxy whose data port is not open. */
-export async function isHeldByStart(folder: string): Promise<boolean> {
+/**
+ * Asks the process that has the admin socket in `folder` whether its data port is open. There is no
+ * time limit, because a process that hangs may still fail its start.
+ */
+export async function askHolder(folder: string): Promise<'starting' | 'started' | 'gone'> {
   const short = shortSocketPath(folder)
   try {
-    const signal = AbortSignal.timeout(RESPONSE_MS)
-    const request = get({ socketPath: short.path, path: '/readyz', agent: false, signal })
-    const [response] = (await once(
-      request.on('error', () => undefined),
-      'response',
-    )) as [IncomingMessage]
-    return (await text(response)).includes(NOT_LISTENING)
+    const request = get({ socketPath: short.path, path: '/readyz', agent: false })
+    // The connection can still fail after the head of the response.
+    request.on('error', () => undefined)
+    const [response] = (await once(request, 'response')) as [IncomingMessage]
+    return (await text(response)).includes(NOT_LISTENING) ? 'starting' : 'started'
   } catch {
-    return false
+    return 'gone'
   } finally {
     short.release()
   }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import fs, { lstat, mkdir, readdir, symlink, writeFile } from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import net from 'node:net'
@@ -137,13 +138,16 @@ describe('the socket in the data directory', () => {
   test('a proxy that restarts gets its socket back from one that has started beside it', async (t) => {
     const first = await start(t)
     const { data } = first.config
-    // The second proxy asks the first whether it is starting, and then makes its last attempt.
+    let hasAsked = false
+    const onResponse = () => (hasAsked = true)
+    subscribe('http.client.response.finish', onResponse)
+    t.after(() => unsubscribe('http.client.response.finish', onResponse))
     const attempts = t.mock.method(AdminListeners.prototype, 'openSocket')
     await start(t, {}, data)
-    await until(() => attempts.mock.callCount() === 2)
-    await assert.rejects(Promise.resolve(attempts.mock.calls[1]?.result), /in use/)
+    await until(() => hasAsked, 'the second proxy asks the first whether it has started')
     await first.close()
     assert.deepEqual((await start(t, {}, data)).events('admin_socket_missing'), [])
+    assert.equal(attempts.mock.callCount(), 2, 'each start makes one attempt')
   })
 
   test('a start that fails on its data port leaves the socket to a proxy that started meanwhile', async (t) => {
