@@ -171,6 +171,23 @@ describe('a stop', () => {
     assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 60 min'])
   })
 
+  test('ends, and says why, if the disk of the store hangs', async (t) => {
+    const { start } = await startRestarts(t)
+    const healed = gate()
+    let isHanging = false
+    const hanging = beforeCommits(() => (isHanging ? healed.promise : undefined))
+    const after: Clock['after'] = (ms, then) => monotonicClock.after(isHanging ? ms / 50 : ms, then)
+    const proxy = await start(AT_ONCE, { ...hanging, clock: { ...monotonicClock, after } })
+    await write(proxy.port, 41)
+    isHanging = true
+    let hasEnded = false
+    const stopped = proxy.close().finally(() => (hasEnded = true))
+    await until(() => hasEnded, 'the stop ends').finally(healed.open)
+    const why =
+      'the stop could not be recorded: the disk of the store does not respond; check the disk and the kernel log'
+    assert.deepEqual(await stopped, { clean: false, why })
+  })
+
   test('forwards no write whose commit ends after it, and returns the token of that write', async (t) => {
     const { api, start, startNext } = await startRestarts(t)
     const [committing, committed] = [gate(), gate()]
