@@ -61,6 +61,17 @@ test('a start fails if the leases cannot be read', async (t) => {
   await assert.rejects(start({ leases: {} }, failing), new StartError('the disk has failed'))
 })
 
+test('a start that fails gives its own cause, even if the store then fails too', async (t) => {
+  const { api, start } = await startRestarts(t)
+  const failing = beforeCommits(({ opens }) => {
+    if (opens === undefined) throw new StoreError('the disk has failed')
+  })
+  await assert.rejects(start({ listen: at(api.port) }, failing), {
+    name: 'StartError',
+    message: /^listen: .* is in use by another process/,
+  })
+})
+
 test('with SQLite, each address in use gets the warning about the data directory', async (t) => {
   const { api, start } = await startRestarts(t)
   const socket = { path: path.join(await temporaryFolder(t), 'fence.sock') }
