@@ -72,7 +72,7 @@ export async function runProgram(
     routes: [{ path: '/jobs/{job}/**' }],
     ...settings,
     // Without a file for the marks, the default is a folder that all such programs would share.
-    ...(IS_SHARED.has(settings.store?.type) && { data: where }),
+    ...(IS_SHARED.has(settings.store?.type) && { data: settings.data ?? where }),
   }
   await writeFile(file, JSON.stringify(complete))
   const [executable = '', ...args] = command ?? [process.execPath, cli]
