@@ -171,7 +171,7 @@ describe('a stop', () => {
     assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 60 min'])
   })
 
-  test('ends, and says why, if the disk of the store hangs', async (t) => {
+  test('says that it waits for a disk that hangs, and is clean if the disk recovers', async (t) => {
     const { start } = await startRestarts(t)
     const healed = gate()
     let isHanging = false
@@ -180,12 +180,11 @@ describe('a stop', () => {
     const proxy = await start(AT_ONCE, { ...hanging, clock: { ...monotonicClock, after } })
     await write(proxy.port, 41)
     isHanging = true
-    let hasEnded = false
-    const stopped = proxy.close().finally(() => (hasEnded = true))
-    await until(() => hasEnded, 'the stop ends').finally(healed.open)
-    const why =
-      'the stop could not be recorded: the disk of the store does not respond; check the disk and the kernel log'
-    assert.deepEqual(await stopped, { clean: false, why })
+    const stopped = proxy.close()
+    const hasSaidSo = () =>
+      JSON.stringify(proxy.events('store_error')).includes('waits for the disk')
+    await until(hasSaidSo).finally(healed.open)
+    assert.deepEqual(await stopped, { clean: true })
   })
 
   test('forwards no write whose commit ends after it, and returns the token of that write', async (t) => {

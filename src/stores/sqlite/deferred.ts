@@ -23,7 +23,7 @@ const OPENS_WITHIN_MS = 10_000
 /** The retry interval while the disk fails or the store is locked. */
 const TRY_AGAIN_MS = 1_000
 
-export const SILENT_DISK = 'the disk of the store does not respond; check the disk and the kernel log'
+const SILENT = 'the disk of the store does not respond; check the disk and the kernel log'
 
 /**
  * The warning for a new store. It is needed because a first start looks the same as the loss of the
@@ -53,7 +53,7 @@ export async function openOrWait<E extends Opened>(
   const mayPass = (error: unknown): error is StoreError =>
     error instanceof DiskError || (waitsForLock && error instanceof LockedError)
   let store: E | undefined
-  let problem = new StoreError(SILENT_DISK)
+  let problem = new StoreError(SILENT)
   const opening = open()
   const opened = opening.then(
     (it) => void (store = it),

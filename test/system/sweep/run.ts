@@ -114,7 +114,7 @@ async function endAfterTakeover(run: Run): Promise<void> {
     if (!(await isServing(run))) return kill(proxy)
     proxy.child.kill('SIGTERM')
   }
-  if (!(await endsInTime(run))) violations.push('it forwarded, but did not obey SIGTERM in time')
+  if (!(await stopsInTime(run))) violations.push('it forwarded, but did not obey SIGTERM in time')
   await kill(proxy)
 }
 
@@ -187,6 +187,17 @@ async function accepts(address: net.NetConnectOpts): Promise<boolean> {
   } finally {
     socket.destroy()
   }
+}
+
+/** A stop cannot end while SQLite's disk hangs. It must then close its port, and say what it waits for. */
+async function stopsInTime(run: Run): Promise<boolean> {
+  const { proxy, call, disturbance } = run
+  const isDiskHanging =
+    disturbance === 'hangs' && call.kind === 'message' && call.name.startsWith('sqlite')
+  if (!isDiskHanging) return endsInTime(run)
+  const hasSaidSo = () => proxy.lines.some((line) => line.includes('the stop waits for the disk'))
+  await holdsWithin(HANGS_AFTER_MS, () => hasSaidSo() || proxy.hasEnded() || proxy.has('overdue'))
+  return hasSaidSo() ? !(await isServing(run)) : proxy.hasEnded() && !proxy.has('overdue')
 }
 
 async function endsInTime({ proxy }: Run): Promise<boolean> {
