@@ -8,13 +8,13 @@ import type { Finding } from './bypasses.ts'
 export const LOCK_OUT = 'lock the old owners out: follow "After a loss of marks" in the manual'
 
 /** The resume must open the corrected store, and no Pod may start before it. */
-const STEPS = `${LOCK_OUT}. Between its steps 2 and 3, apply the corrected manifest, but with replicas: 0`
+const STEPS = `${LOCK_OUT}. Between its steps 2 and 3, apply the corrected manifest, but with replicas: 0, and go on only if that succeeds`
 
 const STILL_STALE = 'stale tokens can pass even after the correction'
 
 const BYPASSED = `${STILL_STALE}, because the store lacks the tokens of writes that have bypassed the fence. If there were such writes, ${STEPS}`
 
-const OTHER_STORE = `${STILL_STALE}, because marks do not move between Pods, volumes or store-names. If the reported setup has served workers, ${STEPS}`
+const OTHER_STORE = `${STILL_STALE}, because marks do not move between Pods, volumes or store-names. If the reported setup has served workers, then for each workload that you correct, ${STEPS}`
 
 const CAUTIONS: Readonly<Record<Finding['way'], string | undefined>> = {
   'misplaced-annotation': BYPASSED,

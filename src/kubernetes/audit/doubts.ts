@@ -111,7 +111,7 @@ const KNOWN_KINDS = [
   'DeploymentConfig',
 ]
 
-export const ONE_POD = `a sqlite store works with one Pod only: use a Deployment with strategy.type: Recreate, or ${SHARED}`
+export const ONE_POD = `a sqlite store works with one Pod only: use a Deployment with strategy.type: Recreate, or ${SHARED}. Old tokens pass at a new store, so follow "Changing the store" in the manual`
 
 export function workloadDoubts(object: Manifest, fence: PodFence): string[] {
   if (!KNOWN_KINDS.includes(object.kind)) {
