@@ -4,7 +4,7 @@ import type { MemoryStore } from '../../support/stores/memory.ts'
 
 /** Each kind of trouble is a feature of the same name. */
 export interface Details {
-  /** `hitsAllReads`: as in etcd, `sealingKey`, `inspect` and `halt` use the connection for reads. */
+  /** `hitsAllReads`: the trouble also affects `sealingKey`, `inspect` and `halt`. */
   readonly failingReads: { readonly hitsAllReads?: boolean }
   readonly slowReads: { readonly hitsAllReads?: boolean }
   /** `server` answers the reads. */
