@@ -50,7 +50,7 @@ spec:
           # On loopback only, so that clients cannot bypass the fence.
           args: [--listen=127.0.0.1:9000]
         - name: fencing-proxy
-          image: fencing-proxy:1.0.3
+          image: fencing-proxy:1.0.4
           args:
             - serve
             - --upstream=http://127.0.0.1:9000

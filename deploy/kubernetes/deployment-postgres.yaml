@@ -29,7 +29,7 @@ spec:
       terminationGracePeriodSeconds: 45
       initContainers:
         - name: fencing-proxy
-          image: fencing-proxy:1.0.3
+          image: fencing-proxy:1.0.4
           restartPolicy: Always
           args:
             - serve
