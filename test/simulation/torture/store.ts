@@ -107,7 +107,7 @@ async function etcd(): Promise<Servers> {
     },
     async pause(ms) {
       const paused = await some()
-      for (const member of paused) member.pause()
+      for (const member of paused) await member.pause()
       await delay(ms)
       for (const member of paused) member.resume()
     },

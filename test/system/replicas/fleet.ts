@@ -38,10 +38,7 @@ async function etcd(t: Lifetime): Promise<Server> {
   if (member === undefined) throw new Error('unreachable')
   return {
     store: (name) => ({ type: 'etcd', endpoints: cluster.endpoints, prefix: `/${name}/` }),
-    pause() {
-      member.pause()
-      return Promise.resolve()
-    },
+    pause: () => member.pause(),
     resume: () => member.resume(),
     kill: () => member.stop(),
     async start() {

@@ -6,6 +6,7 @@ import { promisify } from 'node:util'
 import { freePort } from '../../free-port.ts'
 import { temporaryFolder, until, type Lifetime } from '../../harness.ts'
 import { lacking } from '../../needs.ts'
+import { pause } from '../../pause.ts'
 import { findOnPath } from '../../tools.ts'
 import type { PeerNetwork } from './peer-network.ts'
 import type { EtcdTls } from './tls.ts'
@@ -56,8 +57,8 @@ export class EtcdMember {
   }
 
   /** SIGSTOP: its connections stay open, and it never responds. */
-  pause(): void {
-    this.#child?.kill('SIGSTOP')
+  async pause(): Promise<void> {
+    if (this.#child !== undefined) await pause(this.#child)
   }
 
   resume(): void {
