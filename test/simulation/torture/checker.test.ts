@@ -468,6 +468,25 @@ describe('several sidecars', () => {
     )?.rule
   const sent = { sent: 0, begun: 10 }
 
+  test('rule 4: a lease request that a stopping leader has passed on may have raised the mark', () => {
+    const granted = lease('a', 2, { asked: 0, granted: 10, released: 15 })
+    const stale = write('w', 2, { sent: 100, received: 110, status: 409, result: 'stale' })
+    const refused = lease('b', 0, { asked: 50, held: 200 })
+    const stop = (ends: number, stopped: number) => [
+      at(ends)({ kind: 'sidecar', which: 1, does: 'ends' }),
+      at(stopped)({ kind: 'sidecar', which: 1, does: 'stopped cleanly' }),
+    ]
+    assert.equal(rule(granted, stale, refused, stop(150, 160)), undefined)
+    assert.equal(rule(granted, stale, refused, stop(150, 300)), undefined)
+    assert.equal(rule(granted, stale, refused, stop(20, 60)), undefined)
+    assert.equal(rule(granted, stale, refused, stop(20, 40)), 4)
+    assert.equal(rule(granted, stale, refused, stop(210, 300)), 4)
+    assert.equal(rule(granted, stale, refused), 4)
+    const next = lease('c', 4, { asked: 210, granted: 220 })
+    const later = write('w', 4, { sent: 300, received: 310, status: 409, result: 'stale' })
+    assert.equal(rule(granted, refused, stop(150, 160), next, later), 4, 'a later grant ends it')
+  })
+
   test('rule 5: a refusal binds the sidecar that gave it, and a newer write that began binds all', () => {
     const refused = write('r', 1, { sent: 10, received: 20, status: 409, result: 'stale' })
     const older = write('a', 1, { sent: 30, begun: 40, applied: 45, responded: 50, received: 55 })

@@ -15,7 +15,7 @@ import { byScope } from './several.ts'
  * unless `settle` had passed since the outcome was certainly unknown. A response after which the API works on
  * (a 202, or a gateway's 502 or 504) leaves the outcome unknown, too.
  *
- * Several sidecars promise the same, with three differences:
+ * Several sidecars promise the same, with four differences:
  * - A sidecar that loses the store, is paused or dies is evicted by the others. What it had in flight has an
  *   unknown outcome from then on, without any sign at its client (rule 2).
  * - After a takeover, another sidecar may admit the old owner until it has heard of it, but never once a
@@ -23,6 +23,8 @@ import { byScope } from './several.ts'
  *   refusal proves only what the store has (rule 5).
  * - A lease's TTL restarts when the leader changes, which cannot be observed from outside. So a lease
  * lasts at least its TTL, and a restart adds nothing (rule 7).
+ * - A leader that stops abandons a pending grant, and passes its request to the next leader, which may refuse
+ *   it. So a refused lease request may have raised the mark, if a sidecar was ending while it was open (rule 4).
  */
 
 export interface Violation {
@@ -168,6 +170,8 @@ function collect(happenings: readonly Happening[]): Account {
   const restarts: Restart[] = []
   const strays: Violation[] = []
   let ends = 0
+  /** When each of several sidecars last ended, or Infinity while it is ending. */
+  const ended = new Map<number, number>()
   for (const it of happenings) {
     switch (it.kind) {
       case 'sent': {
@@ -235,8 +239,16 @@ function collect(happenings: readonly Happening[]): Account {
         traceOf(it.scope).leases.push(trace)
         break
       }
+      case 'held': {
+        const trace = leases.get(it.lease)
+        if (trace === undefined) break
+        const mayHaveBeenHandedOver = [...ended.values()].some((at) => at > trace.sent)
+        // Then its effect on the mark is unknown, as for a request without a response.
+        if (mayHaveBeenHandedOver) trace.lost = it.at
+        else trace.held = true
+        break
+      }
       case 'granted':
-      case 'held':
       case 'lost':
       case 'renewed':
       case 'released': {
@@ -252,8 +264,12 @@ function collect(happenings: readonly Happening[]): Account {
         break
       case 'sidecar': {
         if (it.does === 'pauses') pauses.push(it.at)
-        if (it.does === 'ends') ends = it.at
+        if (it.does === 'ends') {
+          ends = it.at
+          if (it.which !== undefined) ended.set(it.which, Infinity)
+        }
         if (it.does === 'killed' || it.does === 'stopped cleanly') {
+          if (it.which !== undefined) ended.set(it.which, it.at)
           restarts.push({ ended: it.at, starts: Infinity })
         }
         const restart = restarts.at(-1)
@@ -299,9 +315,6 @@ function continueLease(trace: LeaseTrace, it: OfLease): void {
     case 'granted':
       trace.token = tokenOf(it.token)
       trace.granted = it.at
-      break
-    case 'held':
-      trace.held = true
       break
     case 'lost':
       trace.lost = it.at
