@@ -142,12 +142,15 @@ describe('sharper than a mark that rises with writes', () => {
     const { mark, inFlight, holder } = await stateOf(proxy.adminPort)
     assert.deepEqual([mark, inFlight, holder], ['2', 1, undefined])
     assert.deepEqual([client.received, proxy.events('lease_granted').length], ['', 1])
+    // The first grant counts too if its check for older writes took 0.5 ms, as on a busy machine.
+    const waits = () => proxy.metric('fencing_barrier_wait_seconds_count')
+    const waitsBefore = await waits()
     held[0]?.end('old')
     assert.equal((await old).body, 'old', 'what was admitted runs to its end')
     await until(() => client.received.includes('"number":"2"'))
     const granted = proxy.events('lease_granted')[1]
     assert.ok(Number(granted?.['waitedForOlderMs']) > 0)
-    assert.equal(await proxy.metric('fencing_barrier_wait_seconds_count'), 1)
+    assert.equal(await waits(), waitsBefore + 1)
     const { token } = JSON.parse(client.received.split('\r\n\r\n')[1] ?? '') as Leased
     const next = write(port, token)
     await until(() => held.length === 2)
