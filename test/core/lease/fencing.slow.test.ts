@@ -151,6 +151,8 @@ describe('sharper than a mark that rises with writes', () => {
     const granted = proxy.events('lease_granted')[1]
     assert.ok(Number(granted?.['waitedForOlderMs']) > 0)
     assert.equal(await waits(), waitsBefore + 1)
+    const waited = proxy.events('lease_granted').filter((event) => event['waitedForOlderMs'] !== 0)
+    assert.equal(await waits(), waited.length, 'a grant that has not waited is not counted')
     const { token } = JSON.parse(client.received.split('\r\n\r\n')[1] ?? '') as Leased
     const next = write(port, token)
     await until(() => held.length === 2)
