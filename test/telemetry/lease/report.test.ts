@@ -6,12 +6,12 @@ import { reportLeases } from '../../../src/telemetry/lease/report.ts'
 import { createMetrics } from '../../../src/telemetry/metrics.ts'
 import { Scope } from '../../core/lease/scope.ts'
 
-for (const [waitMs, count] of [
-  [0, 0],
-  [0.4, 0],
-  [30, 1],
+for (const [waitMs, count, seconds] of [
+  [0, 0, 0],
+  [0.4, 0, 0],
+  [30, 1, 0.03],
 ] as const) {
-  test(`a grant that has waited ${waitMs} ms for older writes adds ${count} to the count of waits`, async () => {
+  test(`a grant that has waited ${waitMs} ms for older writes adds ${count} to the count of waits, and ${seconds} s to their sum`, async () => {
     const metrics = createMetrics({
       ready: () => true,
       settlingScopes: () => 0,
@@ -34,5 +34,6 @@ for (const [waitMs, count] of [
 
     const text = await metrics.registry.getSingleMetricAsString('fencing_barrier_wait_seconds')
     assert.match(text, new RegExp(`^fencing_barrier_wait_seconds_count ${count}$`, 'm'))
+    assert.match(text, new RegExp(`^fencing_barrier_wait_seconds_sum ${seconds}$`, 'm'))
   })
 }
