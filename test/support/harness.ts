@@ -71,6 +71,12 @@ const LEASES = {
 /** For tests of what only happens to a body that is forwarded while it arrives. */
 export const STREAMING = { routes: [{ ...ROUTE, buffer: 0 }] }
 
+/**
+ * For tests that wait until an unknown outcome or a 5xx has settled, which takes `responseTimeout`.
+ * The test must not hold a write at the upstream.
+ */
+export const SHORT_TIMEOUT = { upstream: { responseTimeoutMs: 1_000 } }
+
 type SharedStore = Exclude<Config['store'], { type: 'sqlite' }>
 
 export type Overrides = {
@@ -134,7 +140,7 @@ export function configFor(url: string, dataFolder: string, overrides: Overrides 
       takeoverTimeoutMs: 5_000,
       settleMs: 300,
       isSettleConfigured: true,
-      settleAfter: [202, 502, 504],
+      settleAfter: [],
       bufferBytes: DEFAULT_BUFFER_BYTES,
       maxWaiting: 100,
       ...overrides.fence,

@@ -9,6 +9,26 @@ import type { FileSettings } from '../../src/config/config.ts'
 import { portOf, request, temporaryFolder, until, type Lifetime } from './harness.ts'
 import { CLI } from './built.ts'
 
+/** The settings of a file, all optional. By default, `upstream.url` is the URL that the program was started with. */
+export type Settings = Partial<Omit<FileSettings, 'upstream'>> & {
+  upstream?: Partial<FileSettings['upstream']>
+}
+
+/** A busy machine still completes a write in this time. */
+export const SHORT_WAIT_MS = 2_000
+
+/** For tests that wait until a crash, an unknown outcome or a 5xx has settled. That then takes `SHORT_WAIT_MS`. */
+export const SHORT_WAITS = {
+  upstream: { responseTimeout: `${SHORT_WAIT_MS}ms` },
+  fence: { settle: '0s' },
+} as const satisfies Settings
+
+/** The environment of a command that waits as after a crash, such as `store resume`. That then takes 1 ms. */
+export const SHORTEST_WAIT_ENV = {
+  FENCING_PROXY_UPSTREAM_RESPONSE_TIMEOUT: '1ms',
+  FENCING_PROXY_FENCE_SETTLE: '0s',
+}
+
 /** The real program as a process of its own, which can be told to stop, killed, paused and starved. */
 export interface Program {
   readonly child: ChildProcessByStdio<null, Readable, Readable>
@@ -30,7 +50,7 @@ export interface Program {
   /** Its configuration. */
   readonly file: string
   /** Replaces the file, with these changes to what the program began with. */
-  configure(changes: Partial<FileSettings>): Promise<void>
+  configure(changes: Settings): Promise<void>
 }
 
 export interface Started extends Program {
@@ -39,12 +59,12 @@ export interface Started extends Program {
   scopes(): Promise<{ settlingMs: number }>
   kill(): Promise<void>
   /** Changes the configuration, sends SIGHUP, and waits until the program has read it. */
-  reload(changes: Partial<FileSettings>): Promise<void>
+  reload(changes: Settings): Promise<void>
 }
 
 export interface Circumstances {
   /** What differs from a program on free ports with its store in `folder` and the route /jobs/{job}/**. */
-  readonly settings?: Partial<FileSettings>
+  readonly settings?: Settings
   readonly env?: NodeJS.ProcessEnv
   /** Where its configuration and its store are; without it, a new one. */
   readonly folder?: string
@@ -64,17 +84,18 @@ export async function runProgram(
 ): Promise<Program> {
   const where = folder ?? (await temporaryFolder(t))
   const file = path.join(where, 'config.json')
-  const complete: FileSettings = {
+  const initial: Settings = {
     listen: '127.0.0.1:0',
     admin: '127.0.0.1:0',
-    upstream: { url },
     store: { path: path.join(where, 'fence.db') },
     routes: [{ path: '/jobs/{job}/**' }],
     ...settings,
     // Without a file for the marks, the default is a folder that all such programs would share.
     ...(IS_SHARED.has(settings.store?.type) && { data: settings.data ?? where }),
   }
-  await writeFile(file, JSON.stringify(complete))
+  const textOf = ({ upstream, ...others }: Settings) =>
+    JSON.stringify({ ...others, upstream: { url, ...upstream } })
+  await writeFile(file, textOf(initial))
   const [executable = '', ...args] = command ?? [process.execPath, cli]
   const spawnedAt = performance.now()
   const child = spawn(executable, [...args, 'serve', '--config', file], {
@@ -92,7 +113,7 @@ export async function runProgram(
     file,
     async configure(changes) {
       // As a whole, since the program may be reading it.
-      await writeFile(`${file}.new`, JSON.stringify({ ...complete, ...changes }))
+      await writeFile(`${file}.new`, textOf({ ...initial, ...changes }))
       await rename(`${file}.new`, file)
     },
     events: (name) => program.log().filter(({ event }) => event === name),
@@ -135,7 +156,7 @@ export async function whenStarted(program: Program): Promise<Started> {
       child.kill('SIGKILL')
       await program.ended
     },
-    async reload(changes: Partial<FileSettings>) {
+    async reload(changes: Settings) {
       const before = program.events('reloaded').length
       await program.configure(changes)
       child.kill('SIGHUP')

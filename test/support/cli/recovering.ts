@@ -11,11 +11,17 @@ import { ExplainedError, type Step } from '../../../src/base/explanation.ts'
 import { quoted } from '../../../src/base/shell.ts'
 import { showExplanation } from '../../../src/cli/output/explanation.ts'
 import { completeCommands } from '../../../src/cli/place.ts'
-import type { FileSettings } from '../../../src/config/config.ts'
 import { CLI } from '../built.ts'
 import { exitCodeIn } from '../exit-code.ts'
 import { startUpstream, temporaryFolder, until, write } from '../harness.ts'
-import { runProgram, startProgram, type Started } from '../program.ts'
+import {
+  runProgram,
+  SHORT_WAITS,
+  SHORTEST_WAIT_ENV,
+  startProgram,
+  type Settings,
+  type Started,
+} from '../program.ts'
 import { assertSnapshot } from '../snapshot.ts'
 import { assertShortLines, stepsFor } from './printed-steps.ts'
 
@@ -37,7 +43,7 @@ export interface Situation {
 }
 
 export interface Options {
-  readonly settings?: Partial<FileSettings>
+  readonly settings?: Settings
   readonly env?: NodeJS.ProcessEnv
   /** The name of the data directory. */
   readonly data?: string
@@ -52,9 +58,9 @@ export async function operate(t: TestContext, options: Options = {}) {
   const PATH = [bin, path.dirname(process.execPath), process.env['PATH']].join(path.delimiter)
   const data = path.join(folder, options.data ?? 'data')
   const store = path.join(data, 'fence.db')
-  const settings: Partial<FileSettings> = {
+  const settings: Settings = {
     store: { path: store, create: false },
-    fence: { settle: '1ms' },
+    ...SHORT_WAITS,
     ...options.settings,
   }
   const env = { ...options.env }
@@ -71,7 +77,7 @@ export async function operate(t: TestContext, options: Options = {}) {
       execFile(
         'bash',
         ['--norc', '-c', line],
-        { cwd: bin, env: { PATH, ...env } },
+        { cwd: bin, env: { PATH, ...SHORTEST_WAIT_ENV, ...env } },
         (error, out, err) => resolve({ code: exitCodeIn(error), output: err + out }),
       )
     })

@@ -77,9 +77,9 @@ interface Outcome {
 export async function run(t: TestContext, store: object, ...args: string[]): Promise<Outcome> {
   const config = path.join(await temporaryFolder(t), 'new.json')
   const settings = {
-    upstream: { url: 'http://h' },
+    upstream: { url: 'http://h', responseTimeout: '1s' },
     routes: [{ path: '/a' }],
-    fence: { settle: '1s' },
+    fence: { settle: '0s' },
   }
   writeFileSync(config, JSON.stringify({ ...settings, store }))
   return new Promise((resolve) => {

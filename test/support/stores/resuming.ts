@@ -4,20 +4,26 @@ import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
-import type { FileSettings } from '../../../src/config/config.ts'
 import { CLI } from '../built.ts'
 import { exitCodeIn } from '../exit-code.ts'
 import { startUpstream, temporaryFolder, until, write } from '../harness.ts'
-import { startProgram, type Started } from '../program.ts'
+import {
+  SHORT_WAITS,
+  SHORTEST_WAIT_ENV,
+  startProgram,
+  type Settings,
+  type Started,
+} from '../program.ts'
 
 /** One data directory, for proxies and commands of any version. Commands use the settings of the last start. */
 export async function siteOf(t: TestContext) {
   const { url } = await startUpstream(t)
   const folder = await temporaryFolder(t)
   const config = ['--config', join(folder, 'config.json')]
+  const env = { ...process.env, ...SHORTEST_WAIT_ENV }
   const run = (args: readonly string[], cli = CLI) =>
     new Promise<{ code: number; stderr: string }>((resolve) => {
-      execFile(process.execPath, [cli, ...args, ...config], (error, _, stderr) =>
+      execFile(process.execPath, [cli, ...args, ...config], { env }, (error, _, stderr) =>
         resolve({ code: exitCodeIn(error), stderr }),
       )
     })
@@ -25,8 +31,8 @@ export async function siteOf(t: TestContext) {
     url,
     folder,
     run,
-    start: (extra: Partial<FileSettings> = {}, cli = CLI) =>
-      startProgram(t, url, { cli, folder, settings: { fence: { settle: '100ms' }, ...extra } }),
+    start: (extra: Settings = {}, cli = CLI) =>
+      startProgram(t, url, { cli, folder, settings: { ...SHORT_WAITS, ...extra } }),
     /** Returns what the command has said. */
     async succeed(args: readonly string[], cli = CLI): Promise<string> {
       const { code, stderr } = await run(args, cli)
@@ -35,8 +41,9 @@ export async function siteOf(t: TestContext) {
     },
     /** Kills a resume to generation 1 during its wait of an hour. */
     async interruptResume(): Promise<void> {
-      const env = { ...process.env, FENCING_PROXY_FENCE_SETTLE: '1h' }
-      const child = spawn(process.execPath, [CLI, ...RESUME, ...config], { env })
+      const child = spawn(process.execPath, [CLI, ...RESUME, ...config], {
+        env: { ...env, FENCING_PROXY_UPSTREAM_RESPONSE_TIMEOUT: '1h' },
+      })
       const closed = once(child, 'close')
       let stderr = ''
       child.stderr.on('data', (text: Buffer) => (stderr += String(text)))

@@ -4,7 +4,7 @@ import type { ScopeList } from '../../../src/diagnostics/views.ts'
 import { getJson } from '../admin/ask.ts'
 import { request, startUpstream, temporaryFolder, until, type Lifetime } from '../harness.ts'
 import { renew } from '../lease/asks.ts'
-import { startProgram, type Started } from '../program.ts'
+import { SHORT_WAITS, startProgram, type Settings, type Started } from '../program.ts'
 import type { Expected } from './fixtures.ts'
 
 export const HIGH = '3.9223372036854775806'
@@ -17,7 +17,7 @@ const ROUTES = [{ path: '/jobs/{job}/**' }, { path: '/once/{job}', repeat: 'once
 export interface Site {
   readonly folder: string
   /** Resolves when the proxy is ready. */
-  start(cli: string, extra?: Partial<FileSettings>, env?: NodeJS.ProcessEnv): Promise<Started>
+  start(cli: string, extra?: Settings, env?: NodeJS.ProcessEnv): Promise<Started>
 }
 
 /** Starts proxies of any build on one store. The default store is in `folder`. */
@@ -32,6 +32,7 @@ export async function siteOf(
     async start(cli, extra = {}, env = {}) {
       const settings = {
         routes: ROUTES,
+        upstream: SHORT_WAITS.upstream,
         fence: { settle: '100ms' },
         ...(store && { store }),
         ...extra,

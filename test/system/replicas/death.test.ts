@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { until, write } from '../../support/harness.ts'
-import { overEach, SETTLE_MS, startFleet, TTL_MS, type Begun } from './fleet.ts'
+import { SHORT_WAIT_MS, SHORT_WAITS } from '../../support/program.ts'
+import { overEach, startFleet, TTL_MS, type Begun } from './fleet.ts'
+
+const SETTLE_MS = 1_000
 
 const at = (job: number) => ({ path: `/jobs/${job}/state` })
 const held = (job: number) => ({ path: `/jobs/${job}/held` })
@@ -9,8 +12,11 @@ const begin = (begun: readonly Begun[], token: number) =>
   begun.find((one) => one.token === token)?.at ?? NaN
 
 overEach(1, (server) => {
-  test('after kill -9 a newer owner waits for the session and for settle, and nobody else waits', async (t) => {
-    const fleet = await startFleet(t, server())
+  test('after kill -9 a newer owner waits for the session, responseTimeout and settle, and nobody else waits', async (t) => {
+    const fleet = await startFleet(t, server(), {
+      ...SHORT_WAITS,
+      fence: { settle: `${SETTLE_MS}ms` },
+    })
     const { begun } = fleet
     const [dying, other] = await Promise.all([fleet.join(), fleet.join()])
     const lost = assert.rejects(write(dying.port, 41, held(17)))
@@ -29,6 +35,6 @@ overEach(1, (server) => {
     const waited = begin(begun, 42) - killed
     t.diagnostic(`newer: ${waited.toFixed(0)} ms`)
     // Its last commit may have been up to a renewal before its death.
-    assert.ok(waited >= 0.8 * TTL_MS + SETTLE_MS, `it waited for ${waited} ms`)
+    assert.ok(waited >= 0.8 * TTL_MS + SHORT_WAIT_MS + SETTLE_MS, `it waited for ${waited} ms`)
   })
 })

@@ -4,7 +4,7 @@ import type { FileSettings } from '../../../src/config/config.ts'
 import { CLI } from '../../support/built.ts'
 import { request, until, write, type Upstream, type Seen } from '../../support/harness.ts'
 import { startHoldingUpstream } from '../../support/holding.ts'
-import { startProgram, type Started } from '../../support/program.ts'
+import { startProgram, type Settings, type Started } from '../../support/program.ts'
 import { NO_ETCD, startEtcd } from '../../support/stores/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
 
@@ -71,7 +71,6 @@ export function overEach(concurrency: number, tests: (server: () => Server) => v
 }
 
 export const TTL_MS = 2_000
-export const SETTLE_MS = 1_000
 
 export interface Begun {
   readonly token: number
@@ -87,14 +86,19 @@ export interface Fleet {
   /** Responses for `/held`, which the test gives. */
   readonly held: ServerResponse[]
   /** Starts a replica, and waits until it is ready. */
-  join(settings?: Partial<FileSettings>, cli?: string): Promise<Started>
+  join(settings?: Settings, cli?: string): Promise<Started>
   /** Starts a replica while the server may be unavailable. */
-  start(settings?: Partial<FileSettings>, cli?: string): Promise<Started>
+  start(settings?: Settings, cli?: string): Promise<Started>
 }
 
 let fleets = 0
 
-export async function startFleet(t: TestContext, server: Pick<Server, 'store'>): Promise<Fleet> {
+/** `common` are settings of every replica. */
+export async function startFleet(
+  t: TestContext,
+  server: Pick<Server, 'store'>,
+  common: Settings = {},
+): Promise<Fleet> {
   const begun: Begun[] = []
   const onHead = ({ headers, url, method }: Seen) => {
     if (method === 'GET') return
@@ -103,12 +107,14 @@ export async function startFleet(t: TestContext, server: Pick<Server, 'store'>):
   const upstream = await startHoldingUpstream(t, { onHead })
   const { held } = upstream
   const store = server.store(`fleet${fleets++}`)
-  const start = (settings: Partial<FileSettings> = {}, cli = CLI) =>
+  const start = (settings: Settings = {}, cli = CLI) =>
     startProgram(t, upstream.url, {
       cli,
       settings: {
         store: { ...store, sessionTtl: `${TTL_MS}ms` },
-        fence: { settle: `${SETTLE_MS}ms` },
+        // The last release needs a `settle` with a shared store.
+        fence: { settle: '1s' },
+        ...common,
         ...settings,
       },
     })

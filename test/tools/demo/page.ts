@@ -20,7 +20,7 @@ export async function playForThePage(
   print: (...lines: readonly string[]) => void,
 ): Promise<never> {
   print('Starting an API, the proxy and ten workers. Some of them will run into faults …')
-  const incident = await startIncident(lifetime, { settle: '30s' })
+  const incident = await startIncident(lifetime, { responseTimeout: '1m', settle: '0s' })
   const { port } = new URL(incident.adminUrl)
   print(
     '',

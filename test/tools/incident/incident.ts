@@ -34,11 +34,11 @@ export interface Incident {
 }
 
 export interface Times {
-  /** For how long `/jobs/202` settles. */
+  /** `/jobs/202` settles for this time plus `responseTimeout`. */
   readonly settle?: string
-  /** For how long `/jobs/17` is stuck. */
+  /** `/jobs/17` is stuck for ten times this. */
   readonly responseTimeout?: string
-  /** For how long `/jobs/17` settles afterwards. Default: `settle`. */
+  /** The `settle` of `/jobs/17`, if it differs. */
   readonly stuckSettle?: string
 }
 
@@ -59,7 +59,7 @@ export async function startIncident(lifetime: Lifetime, times: Times = {}): Prom
   const program = await runProgram(lifetime, api.url, {
     folder,
     settings: {
-      upstream: { url: api.url, responseTimeout },
+      upstream: { responseTimeout },
       routes: [...stuck, { path: '/jobs/{job:int}/**' }],
       fence: { settle },
       leases: {},
@@ -159,7 +159,7 @@ export async function wakeLate(
 const SHORT = '2s'
 
 /** Processes may start slowly on a busy machine. */
-const PATIENCE_MS = 60_000
+const PATIENCE_MS = 120_000
 
 async function waitsAt(proxy: Started, scope: string): Promise<void> {
   const isWaiting = async () => (await stateOf(proxy, scope)).waiting > 0
