@@ -3,8 +3,8 @@ upstream:
   url: http://127.0.0.1:7700
 leases: {} # The proxy issues the tokens, and refuses all others.
 fence:
-  # Meilisearch responds 202 and writes later. Set this above the longest time that any write can take, including
-  # its queue: from enqueuedAt to finishedAt. It also replaces the wait after a crash or a failure.
+  # Meilisearch responds 202 and writes later. Set this above the longest time that a task can take, from
+  # enqueuedAt to finishedAt.
   settle: 30s
 routes:
   # These only read.
@@ -23,4 +23,4 @@ routes:
   - path: /tasks/**
     declare: ['/indexes/{index}']
     # Cancelling and deleting tasks are queued too, but get a 200.
-    settleAfter: [200, 202, 502, 504]
+    settleAfter: [200]

@@ -22,9 +22,6 @@ spec:
         fencing-proxy.io/store: postgres
         fencing-proxy.io/store-name: jobs-api
         fencing-proxy.io/store-secret: jobs-db-app
-        # Above the longest time that any write can take, including its queue. It is also the wait after a crash or a
-        # failure. docs/deploy/replicas.md#choosing-settle-for-replicas says who then has to wait.
-        fencing-proxy.io/settle: 60s
     spec:
       # The API must finish its writes within this time (before Kubernetes 1.33, 3 seconds earlier). The proxy stops after it.
       terminationGracePeriodSeconds: 45

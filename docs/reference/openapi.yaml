@@ -1839,7 +1839,7 @@ components:
           type: string
           description: The time of the last such write, or a time soon after the crash.
     TimeLimit:
-      description: Within 26 hours, a write has timed out on a route without `settle`, or has taken longer than newer owners wait.
+      description: Within 26 hours, a write has timed out, or has taken longer than `responseTimeout`.
       type: object
       required:
         - severity
@@ -1853,9 +1853,7 @@ components:
         severity:
           $ref: '#/components/schemas/Severity'
         kind:
-          anyOf:
-            - const: response_timeout
-            - const: settle_too_short
+          const: response_timeout
         route:
           type: string
         example:
@@ -1868,11 +1866,8 @@ components:
         limitMs:
           type: number
           description: The current value of the setting.
-        isDefault:
-          type: boolean
-          description: The route has no `settle`, so the limit is `responseTimeout`, or 5 seconds if that is longer.
     SettleNotConfigured:
-      description: Within 26 hours, a route without `settle` got a response after which the API may still be working.
+      description: Within 26 hours, a route without `settle` got a status below 400, such as 202, after which the API may still be working.
       type: object
       required:
         - severity
@@ -2561,11 +2556,6 @@ components:
           items:
             $ref: '#/components/schemas/RecentEntry'
           description: The refused writes and the new owners of the last hour, grouped by event and result, newest first within each group. A group has one entry for each scope. Writes without a scope get one entry for each route. Writes that still match no route get one for each path, ignoring its ids.
-        settleTooShort:
-          type: array
-          items:
-            $ref: '#/components/schemas/HistoryEntry'
-          description: For each route, the last write within an hour that took longer than its `settle`.
         replicas:
           type: array
           items:

@@ -57,7 +57,7 @@ const expression = z.string({ error: EXPRESSION }).superRefine((text, context) =
 
 const STATUS = 'must be a status from 200 to 599'
 export const statuses = z.array(z.int({ error: STATUS }).min(200, STATUS).max(599, STATUS), {
-  error: 'must be a list of statuses, such as [202, 502, 504], or [] for none',
+  error: 'must be a list of statuses, such as [200, 201]',
 })
 
 const DECLARE = "must be a list of scope patterns, such as ['/jobs/{job:int}']"

@@ -76,7 +76,7 @@ export class Outcomes {
     if (this.#hasPassedWithoutRoute && !this.#hasRoutedWrite) {
       const flags = repeatFlag('--declare', this.#settings.terms.scopes)
       this.#say(
-        `no route covers any of the command's writes, so none was fenced. To fence them by name, start the proxy with ${flags}. That replaces its routes, including their settle and settleAfter.`,
+        `no route covers any of the command's writes, so none was fenced. To fence them by name, start the proxy with ${flags}. If its routes are in a file, add a route with declare there instead.`,
       )
     }
   }

@@ -2,10 +2,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ExchangeFacts } from '../../src/base/outcome.ts'
 import {
+  announcesWork,
   combineSettleRules,
   longestSettleMs,
-  needsSettle,
-  outlastsSettle,
   settleMsAfter,
 } from '../../src/base/settle.ts'
 
@@ -61,13 +60,7 @@ test('two rules together wait whenever one does, and as long', () => {
   assert.equal(combineSettleRules(other, other).isConfigured, true)
 })
 
-test('a write outlasts settle only if it takes longer than both times of its rule', () => {
-  const rule = { ...RULE, afterEndMs: 5_000, afterSendMs: 60_000 }
-  assert.deepEqual([outlastsSettle(60_000, rule), outlastsSettle(60_001, rule)], [false, true])
-})
-
-test('only a status in settleAfter asks for settle, and only if that is not configured', () => {
-  const rule = { ...RULE, isConfigured: false, statuses: [202] }
-  assert.deepEqual([needsSettle(202, rule), needsSettle(200, rule)], [true, false])
-  assert.equal(needsSettle(202, { ...rule, isConfigured: true }), false)
+test('only a status in settleAfter that is below 400 announces later work', () => {
+  const announcing = [200, 202, 400, 504].filter((status) => announcesWork(status, RULE))
+  assert.deepEqual(announcing, [202])
 })

@@ -57,9 +57,10 @@ test('the limits are those of the settings', () => {
   const { keepMs, responseTimeoutMs, settle } = settingsOf({
     history: { keep: '1d' },
     upstream: { url: 'http://127.0.0.1:1', responseTimeout: '2s' },
-    fence: { settleAfter: [504] },
+    fence: { settleAfter: [200] },
   })
-  assert.deepEqual([keepMs, responseTimeoutMs, settle.statuses], [86_400_000, 2_000, [504]])
+  assert.deepEqual([keepMs, responseTimeoutMs], [86_400_000, 2_000])
+  assert.ok(settle.statuses.includes(200))
 })
 
 test('a record has the mode of its route, and none if that was removed', () => {

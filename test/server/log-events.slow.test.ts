@@ -17,7 +17,7 @@ const REPORTED: Readonly<Record<string, Finding['kind']>> = {
   backend_unreachable: 'api_unreachable',
   outcome_unknown: 'writes_failing',
   settle_not_configured: 'settle_not_configured',
-  settle_too_short: 'settle_too_short',
+  response_timeout: 'response_timeout',
   barrier_timeout: 'scopes_stuck',
   lease_refused: 'leases_refused',
   write_refused: 'refusals',

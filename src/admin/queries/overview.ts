@@ -87,7 +87,7 @@ export async function overviewOf(context: AdminContext): Promise<Overview> {
   const lookAgain = () =>
     void overviewOf(context).catch((error: unknown) => reportFailure(log, error))
   const evidence = { ...seen, lasting: failures.note(failuresIn(seen), lookAgain) }
-  const { refused, owners, passed, slow } = lately
+  const { refused, owners, passed } = lately
   const manual = lately.manual.filter((entry) => isRecent(entry, now))
   const stale = lately.stale.filter(
     (entry) => isRecent(entry, now) && !forwarded.misjudged.has(entry),
@@ -106,7 +106,6 @@ export async function overviewOf(context: AdminContext): Promise<Overview> {
     settings,
     busy,
     recent: condense(recent, config, routes),
-    settleTooShort: [...new Map(slow.toReversed().map((entry) => [entry.route, entry])).values()],
     replicas: active.others,
     findings: conclude(evidence),
     routes: createRouteTable(evidence),
@@ -168,7 +167,7 @@ async function readLately(context: AdminContext) {
         trouble = { historyTrouble: error.message, historyCode }
         return [] as HistoryEntry[]
       })
-  const [blocked, stale, resets, refused, manual, owners, passed, slow] = await Promise.all([
+  const [blocked, stale, resets, refused, manual, owners, passed] = await Promise.all([
     find(['lease_refused', 'barrier_timeout'], LATELY_MS, MOST_BUSY),
     find(['stale_write'], NIGHTLY_MS),
     find(['reset_by_hand'], context.config().history.keepMs),
@@ -176,9 +175,8 @@ async function readLately(context: AdminContext) {
     find(['released_by_hand', 'raised_by_hand'], NIGHTLY_MS, MOST_BUSY),
     find([...TAKES_OVER, ...LEASE_ENDS]),
     find(['write_passed']),
-    find(['settle_too_short'], RECENT_MS, MAX_RECENT),
   ])
-  return { blocked, stale, resets, refused, manual, owners, passed, slow, trouble }
+  return { blocked, stale, resets, refused, manual, owners, passed, trouble }
 }
 
 /** Sorts after every timestamp. */

@@ -49,7 +49,6 @@ export const KINDS: { readonly [Name in Finding['kind']]: Kind<Finding & { kind:
   writes_refused:         { judgedBy: 'replica', inShow: 'statement', describe: writes.describeRefused, repeats: writes.repeatsStore },
   leases_refused:         { judgedBy: 'replica', inShow: 'all',       describe: clients.describeLeaseRefusals },
   response_timeout:       { judgedBy: 'replica', inShow: 'all',       describe: api.describeTimeLimit },
-  settle_too_short:       { judgedBy: 'replica', inShow: 'all',       describe: api.describeTimeLimit },
   scopes_stuck:           { judgedBy: 'status',  inShow: 'nothing',   describe: scopes.describeScopes },
   mark_too_high:          { judgedBy: 'status',  inShow: 'nothing',   describe: scopes.describeScopes },
   locked_out:             { judgedBy: 'status',  inShow: 'nothing',   describe: scopes.describeScopes },

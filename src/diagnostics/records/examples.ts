@@ -3,7 +3,6 @@ import type { Sender } from '../../base/sender.ts'
 import type { SettleRule } from '../../base/settle.ts'
 import { ownCopy } from '../../base/text.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
-import { readablePath } from '../../http/target.ts'
 import type { RecordSettings } from './reclassify.ts'
 import type { Example } from './types.ts'
 
@@ -50,17 +49,6 @@ export class Examples<Write extends RecordedWrite> {
       ...(proxy && { proxy }),
       ...(refusedName && { name: boundedName(refusedName) }),
     }
-  }
-
-  /**
-   * An example for the records of `TimeRecorder`. It includes the path of `Destination`, and is
-   * safe to keep.
-   */
-  timed(write: Write, settings: RecordSettings): Example {
-    const example = withOwnTexts(this.of(write, settings))
-    const [destination] = write.headers.all('destination')
-    if (destination === undefined) return example
-    return { ...example, destination: shorten(readablePath(destination)) }
   }
 }
 

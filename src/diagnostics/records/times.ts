@@ -1,10 +1,9 @@
-import { NIGHTLY_MS } from '../../base/duration.ts'
-import { outlastsSettle } from '../../base/settle.ts'
+import { announcesWork } from '../../base/settle.ts'
 import type { ForwardedWrite } from '../../core/proxy/write-event.ts'
-import type { Examples, RecordedWrite } from './examples.ts'
+import { withOwnTexts, type Examples, type RecordedWrite } from './examples.ts'
 import type { RecordSettings } from './reclassify.ts'
 import { addSlowWrite, isWorthKeeping } from './route-record.ts'
-import { isLaterMinute, type RouteRecord } from './types.ts'
+import { isLaterMinute, type Example, type RouteRecord } from './types.ts'
 
 /**
  * Records the writes of a route that were slow, timed out, or got a response after which the API
@@ -28,12 +27,10 @@ export class TimeRecorder<Write extends RecordedWrite> {
     const settle = write.rules?.settle ?? settings.settle
     this.recordDuration(record, write, durationMs, settings, at)
     if (outcome.kind === 'responded') {
-      if (settle.statuses.includes(outcome.status))
+      if (announcesWork(outcome.status, settle))
         this.#recordUnfinished(record, write, outcome.status, settings, at)
     } else if (outcome.why === 'timeout') {
-      const isKnown = record.timeout !== undefined && at - record.timeout.at < NIGHTLY_MS
-      if (settle.isConfigured && isKnown) return
-      const example = this.#examples.timed(write, settings)
+      const example = this.#exampleOf(write, settings)
       record.timeout = { example, at, durationMs, limitMs: settings.responseTimeoutMs }
     }
   }
@@ -46,12 +43,11 @@ export class TimeRecorder<Write extends RecordedWrite> {
     at: number,
   ): void {
     if (isWorthKeeping(record.slowest, durationMs, at)) {
-      const example = this.#examples.timed(write, settings)
+      const example = this.#exampleOf(write, settings)
       record.slowest = addSlowWrite(record.slowest, { example, at, durationMs })
     }
-    const isOverdue = outlastsSettle(durationMs, write.rules?.settle ?? settings.settle)
-    if (isOverdue && isWorthKeeping(record.overdue, durationMs, at)) {
-      const example = this.#examples.timed(write, settings)
+    if (durationMs > settings.responseTimeoutMs && isWorthKeeping(record.overdue, durationMs, at)) {
+      const example = this.#exampleOf(write, settings)
       record.overdue = addSlowWrite(record.overdue, { example, at, durationMs })
     }
   }
@@ -65,11 +61,15 @@ export class TimeRecorder<Write extends RecordedWrite> {
   ): void {
     const known = unfinished.find((one) => one.status === status)
     if (known === undefined) {
-      unfinished.push({ example: this.#examples.timed(write, settings), at, status })
+      unfinished.push({ example: this.#exampleOf(write, settings), at, status })
       return
     }
     // Some APIs respond to every write with 202, and describing each would cost too much.
-    if (isLaterMinute(at, known.at)) known.example = this.#examples.timed(write, settings)
+    if (isLaterMinute(at, known.at)) known.example = this.#exampleOf(write, settings)
     known.at = at
+  }
+
+  #exampleOf(write: Write, settings: RecordSettings): Example {
+    return withOwnTexts(this.#examples.of(write, settings))
   }
 }

@@ -4,7 +4,6 @@
  */
 import type { Suggestion } from '../findings/finding.ts'
 import type { Launch, RoutesGiven } from '../views.ts'
-import { KEEP_WAITS, SAFE_SETTLE } from '../../base/settle-advice.ts'
 import { quoted } from '../../base/shell.ts'
 import { readable } from '../words.ts'
 import type { Advice } from './advice.ts'
@@ -135,18 +134,17 @@ function editFile(change: RouteChange, file: string): Advice {
   const asJson = file.endsWith('.json') ? ' This is YAML, so convert it to JSON.' : ''
   const edit =
     place === 'all'
-      ? `replace the routes in ${file} with this, but keep those with mode: pass before it, and restart the proxy`
+      ? `replace the routes in ${file} with this, but keep those with mode: pass before it, and any settle and settleAfter. Then restart the proxy`
       : `add this at the ${place} of routes in ${file}, and reload`
-  const keepWaits = place === 'all' ? ` ${KEEP_WAITS}` : ''
   return {
-    what: `${lead} ${edit}.${keepWaits}${asJson} ${cautionOf(change)}`.trim(),
+    what: `${lead} ${edit}.${asJson} ${cautionOf(change)}`.trim(),
     why,
     command: routes.map(({ route }) => `- ${route}`).join('\n'),
   }
 }
 
-/** Adds cautions if a route has waits, because those were chosen for the writes of another route. */
+/** Adds a caution if a route has a `settle`, because that was chosen for the writes of another. */
 function cautionOf({ caution = '', routes }: RouteChange): string {
-  if (!routes.some(({ route }) => /, settle(?:After)?: /.test(route))) return caution
-  return `${caution} The waits below are copied from your routes, and may be too short for these writes. ${KEEP_WAITS} Set settle ${SAFE_SETTLE}.`.trim()
+  if (!routes.some(({ route }) => route.includes(', settle: '))) return caution
+  return `${caution} Check that the settle below, which is copied from your routes, fits these writes.`.trim()
 }

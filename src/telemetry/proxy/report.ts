@@ -88,16 +88,22 @@ export class Report implements ProxyEvents {
   }
 
   /**
-   * Checks a write against its settle rule. `plan` must come from the current settings, because the
+   * Checks a write's status and duration. `plan` must come from the current settings, because the
    * findings judge the write by those too.
    */
   #checkSettle(request: Request, plan: Plan, { route, outcome, upstreamMs }: ForwardedWrite): void {
-    const rule = settleRuleFor(plan, this.#currentSettings().config)
+    const { config } = this.#currentSettings()
+    const rule = settleRuleFor(plan, config)
     if (rule === undefined || upstreamMs === undefined) return
     if (outcome.kind === 'responded') this.#settleWarnings.checkStatus(route, rule, outcome.status)
-    // Without `settle`, a timeout has its own log line and finding.
-    else if (outcome.why === 'timeout' && !rule.isConfigured) return
-    this.#settleWarnings.checkDuration(request, route, rule, upstreamMs)
+    // A timeout has its own log line.
+    else if (outcome.why === 'timeout') return
+    this.#settleWarnings.checkDuration(
+      request,
+      route,
+      upstreamMs,
+      config.upstream.responseTimeoutMs,
+    )
   }
 
   cutOff(request: Request, _settings: ReportSettings, write: Write): void {
@@ -117,10 +123,14 @@ export class Report implements ProxyEvents {
     this.#reportedMs.set(request, upstreamMs)
     const { planner, config, recording } = this.#currentSettings()
     const plan = planner.plan(request)
-    const rule = settleRuleFor(plan, config)
-    if (rule === undefined || plan.kind === 'claim') return
+    if (settleRuleFor(plan, config) === undefined || plan.kind === 'claim') return
     const route = 'route' in plan ? plan.route.label : (plan.info ?? UNROUTED).route
-    this.#settleWarnings.checkDuration(request, route, rule, upstreamMs)
+    this.#settleWarnings.checkDuration(
+      request,
+      route,
+      upstreamMs,
+      config.upstream.responseTimeoutMs,
+    )
     this.#deps.recorder.recordOpen(request, route, upstreamMs, recording)
   }
 
@@ -226,7 +236,7 @@ export class Report implements ProxyEvents {
 
   readRefused(
     request: Request,
-    _settings: ReportSettings,
+    settings: ReportSettings,
     refusal: RefusalReport,
     mode: 'enforce' | 'observe',
   ): void {
@@ -239,8 +249,7 @@ export class Report implements ProxyEvents {
     this.#faulty.add(req)
     if (mode === 'enforce') this.#count(req, UNROUTED, 'read_refused')
     noteRefusedRead(deps, request, refusal, mode)
-    // A claim that limits its own wait only polls, as `run` does during an ordinary takeover.
-    if (reason === 'busy' && preferredWaitMs(request) < Infinity) return
+    if (isPoll(request, settings, refusal)) return
     logRefusedRead(deps, request, refusal, mode)
     if (this.#isStopping && reason === 'unavailable') return
     const handling = mode === 'enforce' ? 'refused' : 'observed'
@@ -278,4 +287,13 @@ export class Report implements ProxyEvents {
     if (problem !== 'stopping')
       recordInvalid(this.#deps, req, details.detail ?? titleOf(problem), problem === 'leases-off')
   }
+}
+
+/**
+ * Whether a claim has ended its own wait for older writes, as those of `run` do during an ordinary
+ * takeover. A `busy` without a detail has not waited, but has found no room to wait.
+ */
+function isPoll(request: Request, { config }: ReportSettings, refusal: RefusalReport): boolean {
+  const hasWaited = refusal.result === 'busy' && refusal.detail !== undefined
+  return hasWaited && preferredWaitMs(request) < config.fence.takeoverTimeoutMs
 }

@@ -1,4 +1,4 @@
-/** Writes that take longer than newer owners would wait for them, and clients that only make it seem so. */
+/** Writes that take longer than `responseTimeout`, and clients that only make it seem so. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
@@ -18,23 +18,15 @@ import {
   type Overrides,
 } from '../../support/harness.ts'
 
-/** Without `settle`, newer owners then wait for five seconds. */
-const NO_SETTLE: Overrides = {
-  upstream: { responseTimeoutMs: 4_000 },
-  fence: { settleMs: 5_000, isSettleConfigured: false },
-}
-
-const settleFor = (settleMs: number): Overrides => ({
-  fence: { settleMs, isSettleConfigured: true },
-  clientTimeoutMs: 60_000,
-})
+const LIMIT_MS = 2_000
+const LIMITS = { upstream: { responseTimeoutMs: LIMIT_MS }, clientTimeoutMs: 60_000 }
 
 async function start(t: TestContext, overrides: Overrides, respond: (res: ServerResponse) => void) {
   const upstream = await startUpstream(t, ({ res }) => respond(res))
   const proxy = await startProxy(t, upstream.url, overrides)
   const findings = async () =>
     (await getJson<Overview>(proxy, '/overview')).findings.filter(
-      ({ kind }) => kind === 'settle_too_short',
+      ({ kind }) => kind === 'response_timeout',
     )
   return { ...proxy, upstream, findings }
 }
@@ -47,41 +39,32 @@ function trickle(res: ServerResponse): void {
 
 describe('slow writes', { concurrency: true }, () => {
   for (const mode of ['enforce', 'observe'] as const) {
-    test(`without settle, a slow write is reported while it is open, in mode ${mode}`, async (t) => {
-      const it = await start(t, { ...NO_SETTLE, routes: [{ ...ROUTE, mode }] }, trickle)
+    test(`a slow write is reported while it is open, in mode ${mode}`, async (t) => {
+      const it = await start(t, { ...LIMITS, routes: [{ ...ROUTE, mode }] }, trickle)
       const response = write(it.port, 41)
-      await until(() => it.events('settle_too_short').length > 0)
-      assert.equal(it.events('settle_too_short')[0]?.['settleMs'], 5_000)
+      await until(() => it.events('response_timeout').length > 0)
       const [finding] = await it.findings()
-      assert.ok(finding?.kind === 'settle_too_short' && finding.durationMs > 5_000)
-      assert.deepEqual([finding.limitMs, finding.isDefault], [5_000, true])
+      assert.ok(finding?.kind === 'response_timeout' && finding.durationMs > LIMIT_MS)
+      assert.equal(finding.limitMs, LIMIT_MS)
 
       it.upstream.seen[0]?.res.end()
-      await response
-      assert.equal(await it.metric('fencing_settle_exceeded_total'), 1)
+      assert.equal((await response).status, 200)
+      assert.equal(it.events('response_timeout').length, 1)
     })
   }
-
-  test('an observed write that outlasts settle is logged and counted', async (t) => {
-    const routes = [{ ...ROUTE, mode: 'observe' as const }]
-    const it = await start(t, { ...settleFor(0), routes }, (res) => res.end())
-    await write(it.port, 41)
-    await until(() => it.events('settle_too_short').length === 1)
-    assert.equal(await it.metric('fencing_settle_exceeded_total'), 1)
-  })
 
   test('a write that a setting lets pass may take any time', async (t) => {
     const routes = [
       { ...ROUTE, path: '/search/{job}', mode: 'pass' as const },
       { ...ROUTE, missingToken: 'pass' as const },
     ]
-    const it = await start(t, { ...settleFor(0), routes }, (res) => {
+    const it = await start(t, { ...LIMITS, routes }, (res) => {
       trickle(res)
-      setTimeout(() => res.end(), 1_500)
+      setTimeout(() => res.end(), LIMIT_MS + 1_200)
     })
     const paths = ['/search/1', '/jobs/1/state']
     await Promise.all(paths.map((path) => request(it.port, { method: 'PUT', path })))
-    assert.deepEqual([it.events('settle_too_short'), await it.findings()], [[], []])
+    assert.deepEqual([it.events('response_timeout'), await it.findings()], [[], []])
   })
 
   const HEAD =
@@ -90,7 +73,7 @@ describe('slow writes', { concurrency: true }, () => {
   test('the time in which a client does not read is not counted', async (t) => {
     const chunk = Buffer.alloc(256 * 1024)
     let chunks = 0
-    const it = await start(t, settleFor(0), (res) => {
+    const it = await start(t, LIMITS, (res) => {
       const send = () => {
         chunks++
         if (!res.writableEnded) res.write(chunk, send)
@@ -101,8 +84,8 @@ describe('slow writes', { concurrency: true }, () => {
     const socket = connect(it.port, '127.0.0.1').pause()
     socket.write(`${HEAD}\r\n`)
     await until(() => chunks > 0)
-    // The client reads only when all buffers have been full for two seconds.
-    for (let unchanged = 0; unchanged < 20;) {
+    // The client reads only when all buffers have been full for three seconds.
+    for (let unchanged = 0; unchanged < 30;) {
       const before = chunks
       await sleep(100)
       unchanged = chunks === before ? unchanged + 1 : 0
@@ -110,31 +93,31 @@ describe('slow writes', { concurrency: true }, () => {
     it.upstream.seen[0]?.res.end()
     await once(socket.resume(), 'close')
     const elapsedMs = performance.now() - began
-    const [finding] = await it.findings()
-    assert.ok(finding?.kind === 'settle_too_short')
-    assert.ok(finding.durationMs < elapsedMs - 1_000, `${finding.durationMs} of ${elapsedMs} ms`)
+    const { routes } = await getJson<Overview>(it, '/overview')
+    const { durationMs } = routes[0]?.slowest ?? assert.fail()
+    assert.ok(durationMs < elapsedMs - 2_000, `${durationMs} of ${elapsedMs} ms`)
   })
 
   test('the time in which a client does not send its body is not counted', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => {
       const respond = () => socket.end('HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n')
-      socket.once('data', () => setTimeout(respond, 500))
+      socket.once('data', () => setTimeout(respond, LIMIT_MS + 500))
     })
-    const proxy = await startProxy(t, upstream.url, settleFor(100))
+    const proxy = await startProxy(t, upstream.url, LIMITS)
     const socket = connect(proxy.port, '127.0.0.1')
     t.after(() => socket.destroy())
     socket.write(`${HEAD}Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n`)
     assert.match(String(await once(socket, 'data')), /^HTTP\/1.1 408/)
-    assert.equal(await proxy.metric('fencing_settle_exceeded_total'), 0)
+    assert.deepEqual(proxy.events('response_timeout'), [])
   })
 })
 
 test('a pause of the proxy that outlasts responseTimeout is not counted', async (t) => {
-  const limits = { ...settleFor(1_000), upstream: { responseTimeoutMs: 1_000 } }
+  const limits = { upstream: { responseTimeoutMs: 1_000 } }
   const it = await start(t, limits, (res) =>
     // The upstream shares the proxy's thread.
     res.end(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_200)),
   )
   assert.equal((await write(it.port, 41)).status, 200)
-  assert.deepEqual([it.events('settle_too_short'), await it.findings()], [[], []])
+  assert.deepEqual([it.events('response_timeout'), await it.findings()], [[], []])
 })

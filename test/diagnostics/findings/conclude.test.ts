@@ -30,11 +30,7 @@ function condition(severity: Finding['severity']) {
 /** One replica, with nearly every problem that it can judge itself. */
 function troubled(): Evidence {
   const it = new Recorded({
-    routes: [
-      { path: JOBS },
-      { path: '/files/{f}', mode: 'observe' },
-      { path: '/users/{u}', settle: '1s' },
-    ],
+    routes: [{ path: JOBS }, { path: '/files/{f}', mode: 'observe' }, { path: '/users/{u}' }],
   })
   const client = { remote: '10.0.0.1', client: undefined, traceId: undefined }
   it.recorder.lostMarks = { at: it.now, ...LOST }
@@ -44,7 +40,7 @@ function troubled(): Evidence {
     it.record('PUT /files/a', result, 'observed')
   it.recorder.recordOverlap(it.request('PUT /files/a'), '/files/{f}', it.settings.recording)
   play(it, 'stale /jobs/1, stale /jobs/2, stale /jobs/3', { write: { isBelowFloor: true } })
-  play(it, '3 x 500 /users/a', { upstreamMs: 2_000 })
+  play(it, '3 x 500 /users/a')
   play(it, '5 x 404 /files/a, 10 x missing, 2 x unreachable, 30s, unreachable')
   play(it, 'timeout', { upstreamMs: 60_000 })
   const evidence = it.evidence()
@@ -71,7 +67,6 @@ test('no finding hides another, the most urgent comes first, and a cause before 
       'action writes_refused',
       'action leases_refused',
       'action response_timeout',
-      'action settle_too_short',
       'action stale_forwarded',
       'action writes_overlapped',
       'warning not_enforcing',

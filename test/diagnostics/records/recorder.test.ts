@@ -222,16 +222,16 @@ test('a write that a reload has outlasted is counted and listed, but proves noth
 test('an example has a bounded length', () => {
   const it = new Recorded()
   const long = `/jobs/1/${'x'.repeat(1_000)}`
-  const headers = new RequestHeaders(['User-Agent', long, 'Destination', long])
+  const headers = new RequestHeaders(['User-Agent', long])
   play(it, `200 ${long}, malformed ${long}`, { headers, upstreamMs: 1 })
   const { rows, slowest } = it.recorder.read().routes[0] ?? assert.fail()
   assert.deepEqual(
-    [...rows, ...slowest].map(({ example: { path, userAgent, destination } }) =>
-      [path, userAgent, destination].map((text) => text?.length),
+    [...rows, ...slowest].map(({ example: { path, userAgent } }) =>
+      [path, userAgent].map((text) => text?.length),
     ),
     [
-      [300, MAX_USER_AGENT, undefined],
-      [300, MAX_USER_AGENT, 300],
+      [300, MAX_USER_AGENT],
+      [300, MAX_USER_AGENT],
     ],
   )
 })
@@ -263,15 +263,6 @@ test('an observed write without a route has its time recorded, and without a res
   it.record('PUT /jobs/1', 'accepted', 'observed', { outcome: { kind: 'unknown', why: 'reset' } })
   const [none, jobs] = it.recorder.read().routes
   assert.deepEqual([none?.slowest.length, jobs?.answers], [1, undefined])
-})
-
-test('a timeout on a route with settle replaces the last only after 26 hours', () => {
-  const it = new Recorded({ fence: { settle: '1m' } })
-  const timeoutAfter = (story: string) =>
-    play(it, story, { upstreamMs: 1 }).recorder.read().routes[0]?.timeout?.at
-  const first = timeoutAfter('timeout')
-  assert.equal(timeoutAfter('25h, timeout'), first)
-  assert.equal(timeoutAfter('1h, timeout'), it.now)
 })
 
 test('the first five senders of refused lease requests are kept, by their identity if they have one', () => {

@@ -12,10 +12,11 @@ import { after, play, restart } from '../findings/story.ts'
 import { Recorded, TOKEN } from './recorded.ts'
 
 const FILE = {
+  upstream: { url: 'http://127.0.0.1:1', responseTimeout: '1s' },
   routes: [
     { path: '/files/{f}', mode: 'observe' },
     { path: '/search', mode: 'pass' },
-    { path: '/**', settle: '1s' },
+    { path: '/**' },
   ],
 }
 
@@ -82,18 +83,16 @@ test('records that are read late give the same result as one run', () => {
   const later = recordEverything(nextRun(earlier, FILE), 2_000)
   later.recorder.restore(earlier.recorder.read())
   const single = recordEverything(earlier, 2_000)
-  // A timeout on a route with `settle` is replaced only after 26 hours, but any of them will do.
-  const comparable = ({ routes, ...others }: Records) =>
-    asJson({ ...others, routes: routes.map((one) => ({ ...one, timeout: undefined })) })
-  assert.deepEqual(comparable(later.recorder.read()), comparable(single.recorder.read()))
+  assert.deepEqual(asJson(later.recorder.read()), asJson(single.recorder.read()))
 })
 
 test('records that are read late add their statuses, and do not replace a later timeout', () => {
-  const earlier = play(new Recorded(), '504, 202, timeout', { upstreamMs: 1 })
-  const later = play(nextRun(earlier), '202, timeout', { upstreamMs: 2 })
+  const file = { fence: { settleAfter: [200] } }
+  const earlier = play(new Recorded(file), '200, 202, timeout', { upstreamMs: 1 })
+  const later = play(nextRun(earlier, file), '202, timeout', { upstreamMs: 2 })
   later.recorder.restore(earlier.recorder.read())
   const { unfinished, timeout } = later.recorder.read().routes[0] ?? assert.fail()
-  assert.deepEqual([unfinished.map(({ status }) => status), timeout?.at], [[202, 504], later.now])
+  assert.deepEqual([unfinished.map(({ status }) => status), timeout?.at], [[202, 200], later.now])
 })
 
 test('an outage and refused lease requests go on, unless this run has ended them before the records were read', () => {

@@ -64,7 +64,11 @@ test('writes that were only counted stay counted after a reload, and leave it op
 })
 
 test('each kind of detail is kept for exactly history.keep', () => {
-  const it = new Recorded({ routes: [{ path: '/**', settle: '1s' }], history: { keep: '1d' } })
+  const it = new Recorded({
+    upstream: { url: 'http://127.0.0.1:1', responseTimeout: '1s' },
+    routes: [{ path: '/**' }],
+    history: { keep: '1d' },
+  })
   const { now } = it
   // All of this happens at one time.
   const clock = { get: () => now, set: () => undefined }

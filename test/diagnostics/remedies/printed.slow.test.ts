@@ -16,7 +16,7 @@ import { acquire, leased, release } from '../../support/lease/asks.ts'
 import { filesIn } from '../../support/docs/pages.ts'
 import { freePort } from '../../support/free-port.ts'
 import { request, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
-import { startProgram } from '../../support/program.ts'
+import { SHORT_WAITS, startProgram } from '../../support/program.ts'
 import { PATIENT_CLOCK } from '../../support/threads.ts'
 import { HOUR, MINUTE, stage, type Stage } from '../../support/diagnostics/stage.ts'
 import { openTerminal, printed, type Terminal } from './terminal.ts'
@@ -70,13 +70,12 @@ async function deploy(t: TestContext, changes: Partial<FileSettings> = {}) {
   const api = await startUpstream(t)
   const folder = path.join(await temporaryFolder(t), "the proxy's files")
   await mkdir(folder)
-  const settings = { fence: { settle: '1ms' }, ...changes }
+  const settings = { ...SHORT_WAITS, ...changes }
   let running = await startProgram(t, api.url, { folder, settings })
   const problems = async () => {
     const { findings } = await getJson<Overview>(running, '/overview')
-    // The short settle keeps the commands from waiting.
     return findings
-      .filter(({ severity, kind }) => severity !== 'note' && kind !== 'settle_too_short')
+      .filter(({ severity, kind }) => severity !== 'note')
       .map((one) => (one.kind === 'condition' ? one.event : one.kind))
   }
   return {
@@ -282,8 +281,9 @@ staging('a former owner that goes on: history names it', STALE, async (t, termin
 const TIMED_OUT = { causes: ['timed_out'] }
 
 staging('a write that has timed out: history lists it', TIMED_OUT, async (t, terminal) => {
-  const it = await stage(t, { upstream: { responseTimeout: '1s' }, fence: { settle: '1m' } })
+  const it = await stage(t, { upstream: { responseTimeout: '1s' } })
   await it.send('PUT /jobs/18/hang', 1)
+  await it.reload({})
   await it.repeat(5, 'PUT /jobs/17/state', 42)
   assert.match(await follow(it, terminal, 'status', 'history'), /jobs\/18\/hang timeout/)
 })

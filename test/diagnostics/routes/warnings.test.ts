@@ -98,6 +98,6 @@ test('the documented ways to declare get no warning', () => {
 test('the advice to move a route before one with waits of its own says to keep them', () => {
   const adviceFor = (waits: object) =>
     hiddenRoutes(configured({ path: '/jobs/{job}/**', ...waits }, { path: '/jobs/import' })).join()
-  assert.match(adviceFor({ settle: '2m' }), /keep the longest time and all statuses/)
+  assert.match(adviceFor({ settle: '2m' }), /Copy settle and settleAfter to it/)
   assert.match(adviceFor({}), /before routes\[0\]\.$/)
 })

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test, type TestContext } from 'node:test'
 import { parse } from 'yaml'
-import { KEEP_WAITS, SAFE_SETTLE } from '../../../src/base/settle-advice.ts'
 import { stage, type Stage } from '../../support/diagnostics/stage.ts'
 
 const NAMES = ['maintenance', 'backup-{repo}']
@@ -139,12 +138,12 @@ const COPIED = {
   'a request that may only read': [{ path: '/jobs/{job:int}/**' }, 'POST /jobs/17/search'],
 } as const
 for (const [name, [route, line]] of Object.entries(COPIED)) {
-  test(`the route suggested for ${name} comes with cautions if it copies waits`, async (t) => {
+  test(`the route suggested for ${name} copies the waits, with a caution about settle`, async (t) => {
     const it = await stage(t, { routes: [route] })
     for (const [waits, copied] of [
       [{}, undefined],
       [{ settle: '2s' }, "settle: '2s'"],
-      [{ settleAfter: [502] }, 'settleAfter: [502]'],
+      [{ settleAfter: [200] }, 'settleAfter: [200]'],
     ] as const) {
       await it.reload({ routes: [{ ...route, ...waits }] })
       await it.repeat(10, line, 5)
@@ -155,9 +154,8 @@ for (const [name, [route, line]] of Object.entries(COPIED)) {
         assert.ok(steps.length > 0, text)
         for (const step of steps) {
           if (copied === undefined) assert.doesNotMatch(step, /settle/)
-          else
-            for (const part of [copied, SAFE_SETTLE, KEEP_WAITS])
-              assert.ok(step.includes(part), step)
+          else assert.ok(step.includes(copied), step)
+          assert.equal(step.includes('Check that the settle below'), 'settle' in waits, step)
         }
       }
     }

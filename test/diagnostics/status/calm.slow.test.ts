@@ -46,7 +46,7 @@ test('advice that replaces the routes says to keep their waits, and those that f
   const replacing = async () =>
     (await it.run('status --verbose')).text.match(/.*replace the routes in.*/g) ?? assert.fail()
   for (const step of await replacing()) assert.match(step, /keep each route that lists GET/)
-  for (const step of await replacing()) assert.match(step, /keep the longest time and all statuses/)
+  for (const step of await replacing()) assert.match(step, /any settle and settleAfter/)
   await it.restart({})
   await it.send('POST /import', 42)
   for (const step of await replacing()) assert.doesNotMatch(step, /GET/)
@@ -104,9 +104,10 @@ describe("the API's last failure", () => {
   })
 
   test('is stated beside refusals, and only once if it was a timeout', async (t) => {
-    const it = await stage(t, { upstream: { responseTimeout: '1s' }, fence: { settle: '1m' } })
+    const it = await stage(t, { upstream: { responseTimeout: '1s' } })
     await it.send(WRITE, 42)
     await it.send('PUT /jobs/1/hang', 1)
+    await it.reload({})
     assert.doesNotMatch(await statusOf(it), /5xx/)
     await it.send('PUT /jobs/2/status500', 1)
     await it.send(WRITE)
@@ -129,12 +130,8 @@ test('the first remedy for a timeout is to check the API', async (t) => {
   )
 })
 
-test('with routes from a flag, the remedy for a timeout names fence.settle', async (t) => {
-  const it = await stage(
-    t,
-    { upstream: { responseTimeout: '1s' }, routes: undefined },
-    { scope: [JOBS] },
-  )
-  await it.send('PUT /jobs/17/hang', 42)
-  assert.match((await it.run('status')).text, /Or set fence\.settle above/)
+test('with routes from a flag, the remedy for the wait after a 202 names fence.settle', async (t) => {
+  const it = await stage(t, { routes: undefined }, { scope: [JOBS] })
+  await it.send('PUT /jobs/17/status202', 42)
+  assert.match((await it.run('status')).text, /[Ss]et fence\.settle to .* 0s if every 202 is final/)
 })

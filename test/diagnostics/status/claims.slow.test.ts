@@ -73,10 +73,12 @@ describe('the headline', () => {
     assert.match(text, /If a name is misspelt/)
   })
 
-  test('states the last timeout under a settle, also after a restart', async (t) => {
-    const it = await stage(t, { upstream: { responseTimeout: '1s' }, fence: { settle: '1m' } })
+  test('states the last timeout under a raised limit, also after a restart', async (t) => {
+    const it = await stage(t)
     for (const job of [1, 2]) {
+      await it.reload({ upstream: { responseTimeout: '1s' } })
       assert.equal((await it.send(`PUT /jobs/${job}/hang`, 1)).status, 504)
+      await it.reload({})
       await it.repeat(5, WRITE, 42)
       it.pass(20 * HOUR)
     }

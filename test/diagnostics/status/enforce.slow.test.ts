@@ -47,7 +47,7 @@ test('a write that outlasts responseTimeout is a finding until the limit is rais
   assert.equal(response.status, 504)
   const logged = it.log.find(({ event }) => event === 'outcome_unknown')
   for (const text of [problem(response)['detail'], logged?.['msg']])
-    assert.match(String(text), /responseTimeout.*may still land.*settle/)
+    assert.match(String(text), /responseTimeout.*may still land.*raise upstream\.responseTimeout/)
   await it.reload({ upstream: { responseTimeout: '200ms' } })
   await it.expect('action response_timeout', 'warning writes_failing', 'warning nothing_fenced_yet')
 
@@ -57,12 +57,10 @@ test('a write that outlasts responseTimeout is a finding until the limit is rais
   const { findings } = await it.overview()
   assert.equal(findings[0]?.kind, 'response_timeout')
 
-  await it.reload({ upstream, fence: { settle: '10ms' } })
-  assert.equal((await it.overview()).findings[0]?.kind, 'settle_too_short')
-  for (const raised of [{ upstream, fence: { settle: '1m' } }, {}]) {
-    await it.reload(raised)
-    assert.ok((await it.overview()).findings.every(({ severity }) => severity !== 'action'))
-  }
+  await it.reload({ upstream, fence: { settle: '1m' } })
+  assert.equal((await it.overview()).findings[0]?.kind, 'response_timeout')
+  await it.reload({})
+  assert.ok((await it.overview()).findings.every(({ severity }) => severity !== 'action'))
   assert.equal(await metric(it, 'response_timeout'), 0)
 })
 
@@ -73,21 +71,21 @@ test('evidence against a time limit ends after 26 hours', async (t) => {
   it.pass(25 * HOUR)
   await it.expect('action response_timeout')
   assert.equal((await it.run('status')).code, 1)
-  assert.match((await it.run('show /jobs/17')).text, /responseTimeout.*settle/)
+  assert.match((await it.run('show /jobs/17')).text, /raise upstream\.responseTimeout/)
   it.pass(HOUR)
   await it.expect()
   it.assertOutput('timeout')
 })
 
-test('a 202 or a 504 on a route without settle is a note', async (t) => {
+test('a 202 on a route without settle is a note, which names the setting that ends the wait', async (t) => {
   const it = await stage(t)
   await it.send('PUT /jobs/17/status504', 1)
   await it.send('PUT /jobs/17/status202', 1)
-  await it.expect('note settle_not_configured', 'note settle_not_configured')
-  assert.equal((await it.run('status')).code, 0)
-  await it.reload({ fence: { settleAfter: [502, 504] } })
   await it.expect('note settle_not_configured')
-  await it.reload({ routes: [{ path: JOBS, settle: '1m' }] })
+  const { code, text } = await it.run('status')
+  assert.equal(code, 0)
+  assert.match(text, /settle of .* 0s if every 202 is final/)
+  await it.reload({ routes: [{ path: JOBS, settle: '0s' }] })
   await it.expect()
   it.assertOutput('unfinished')
 })

@@ -71,6 +71,19 @@ test('a claim that polls while an older write ends leaves the calm', async (t) =
   assert.match((await it.run('status')).text, /^All is well\./)
 })
 
+for (const [limit, fence] of [
+  ['takeoverTimeout', { takeoverTimeout: '50ms' }],
+  ['maxWaiting', { maxWaiting: 0 }],
+] as const) {
+  test(`a claim that would wait longer, but is refused by ${limit}, is logged and listed`, async (t) => {
+    const it = await stage(t, { fence })
+    await it.send('PUT /jobs/17/status504', 1)
+    assert.equal((await claim(it, 2, { Prefer: 'wait=10' })).status, 503)
+    assert.equal(it.log.find(({ event }) => event === 'read_refused')?.['result'], 'busy')
+    assert.ok((await it.overview()).findings.some(({ kind }) => kind === 'reads_refused'))
+  })
+}
+
 test('claims under a mark that is too high lead to the same finding as writes', async (t) => {
   const it = await stage(t)
   await it.send('PUT /jobs/17', 1_700_000_000)

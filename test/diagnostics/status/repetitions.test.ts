@@ -19,7 +19,6 @@ function overviewOf(findings: Finding[]): Overview {
     settings: { settleMs: 0, takeoverTimeoutMs: 0, responseTimeoutMs: 0, longestWaitMs: 0 },
     busy: [],
     recent: [],
-    settleTooShort: [],
     replicas: [],
     findings,
     routes: [],

@@ -199,10 +199,7 @@ describe('annotations that contradict each other are refused', () => {
       /store-name: "a": store is "sqlite", which has no use for it/,
     ],
     [SHARED, /store-volume: "data": store is "etcd", which has no use for it; remove this/],
-    [
-      { ...without('store-volume'), store: 'etcd' },
-      /store-name: .* jobs-api; .*store-secret: .*; .*settle: .* 60s, above the longest time that any write/,
-    ],
+    [{ ...without('store-volume'), store: 'etcd' }, /store-name: .* jobs-api; .*store-secret: /],
   ]
   for (const [annotations, reason] of cases) {
     test(reason.source, () => assert.match(denial(only(annotations)), reason))
@@ -283,10 +280,9 @@ describe('the sidecar gets what the annotations ask for', () => {
     assert.ok(sqlite.leases)
   })
 
-  test('settle may stand in the ConfigMap', () => {
-    const { settle, scope, ...annotations } = without('store-volume', SHARED)
-    assert.ok(settle && scope)
-    inject(only({ ...annotations, config: 'fence' }))
+  test('a shared store needs no settle', () => {
+    const { config } = configOf(without('settle', without('store-volume', SHARED)))
+    assert.equal(config.fence.isSettleConfigured, false)
   })
 
   test('a pattern with $(NAME) reaches the sidecar unexpanded', () => {

@@ -20,7 +20,6 @@ const SIDE_EFFECTS: Readonly<Record<string, Readonly<Record<string, string>>>> =
   store_failing: { 'fencing_store_errors_total{}': RISING },
   api_unreachable: { 'fencing_upstream_seconds_count{route="/a",code="unreachable"}': RISING },
   writes_failing: { 'fencing_unknown_outcomes_total{route="/a",reason="reset"}': RISING },
-  settle_too_short: { 'fencing_settle_exceeded_total{route="/a"}': RISING },
   stale_forwarded: { 'fencing_stale_writes_total{route="/a",mode="observe"}': RISING },
   below_floor: { 'fencing_stale_writes_total{route="/a",mode="enforce"}': RISING },
   condition: {

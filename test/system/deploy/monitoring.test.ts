@@ -59,10 +59,6 @@ interface Recording {
   readonly after: Scrape
 }
 
-/** On a busy machine, any write can take longer than a short `settle`, which raises an alert. */
-const start: typeof startProxy = (t, url, overrides, builders) =>
-  startProxy(t, url, { ...overrides, fence: { settleMs: 60_000, ...overrides?.fence } }, builders)
-
 async function scrape(adminPort: number): Promise<Scrape> {
   const { body } = await request(adminPort, { path: '/metrics' })
   const lines = body.split('\n').filter((line) => line.startsWith('fencing_'))
@@ -96,7 +92,7 @@ const FAULTS: Readonly<
       const store = beforeCommits(() => {
         if (isFull) throw new StoreError('the disk is full')
       })
-      const { port, adminPort } = await start(t, upstream.url, {}, store)
+      const { port, adminPort } = await startProxy(t, upstream.url, {}, store)
       await write(port, 1)
       isFull = true
       const recording = await record(adminPort, async () => {
@@ -109,7 +105,7 @@ const FAULTS: Readonly<
   'api-down': {
     alert: 'FencingProxyBackendUnreachable',
     async minute(t) {
-      const { port, adminPort } = await start(t, 'http://127.0.0.1:1')
+      const { port, adminPort } = await startProxy(t, 'http://127.0.0.1:1')
       return record(adminPort, () => write(port, 1))
     },
   },
@@ -118,7 +114,7 @@ const FAULTS: Readonly<
     async minute(t) {
       const upstream = await startUpstream(t, () => undefined)
       const fence = { takeoverTimeoutMs: 50 }
-      const { port, adminPort } = await start(t, upstream.url, { fence })
+      const { port, adminPort } = await startProxy(t, upstream.url, { fence })
       const old = write(port, 1)
       await until(() => upstream.seen.length === 1)
       const recording = await record(adminPort, async () => {
@@ -134,7 +130,7 @@ const FAULTS: Readonly<
     async minute(t) {
       const upstream = await startUpstream(t, () => undefined)
       const settings = { leases: {}, fence: { takeoverTimeoutMs: 50 } }
-      const { port, adminPort } = await start(t, upstream.url, settings)
+      const { port, adminPort } = await startProxy(t, upstream.url, settings)
       const { lease, token } = await leased(port, { scope: '/jobs/17' })
       const old = write(port, token)
       await until(() => upstream.seen.length === 1)
@@ -151,7 +147,7 @@ const FAULTS: Readonly<
     alert: 'FencingProxyTakeoversBlocked',
     async minute(t) {
       const upstream = await startUpstream(t, () => undefined)
-      const proxy = await start(t, upstream.url, { fence: { takeoverTimeoutMs: 60_000 } })
+      const proxy = await startProxy(t, upstream.url, { fence: { takeoverTimeoutMs: 60_000 } })
       const old = write(proxy.port, 1)
       await until(() => upstream.seen.length === 1)
       const recording = await record(proxy.adminPort, () => giveUp(t, proxy, head(2), '2'))
@@ -166,7 +162,7 @@ const FAULTS: Readonly<
     alert: 'FencingProxyTakeoversBlocked',
     async minute(t) {
       const upstream = await startUpstream(t, () => undefined)
-      const proxy = await start(t, upstream.url, {
+      const proxy = await startProxy(t, upstream.url, {
         leases: {},
         fence: { takeoverTimeoutMs: 60_000 },
       })
@@ -185,7 +181,7 @@ const FAULTS: Readonly<
     alert: 'FencingProxyOutcomesUnknown',
     async minute(t) {
       const upstream = await startUpstream(t, ({ req }) => req.socket.destroy())
-      const { port, adminPort } = await start(t, upstream.url)
+      const { port, adminPort } = await startProxy(t, upstream.url)
       return record(adminPort, () => write(port, 1))
     },
   },
@@ -193,14 +189,14 @@ const FAULTS: Readonly<
     alert: 'FencingProxyNeedsAction',
     async minute(t) {
       const upstream = await startUpstream(t, ({ res }) => void res.writeHead(500).end())
-      const { port, adminPort } = await start(t, upstream.url)
+      const { port, adminPort } = await startProxy(t, upstream.url)
       return record(adminPort, () => tenTimes(() => write(port, 1)))
     },
   },
   'no-tokens': {
     alert: 'FencingProxyAllRefused',
     async minute(t) {
-      const { port, adminPort } = await start(t, (await startUpstream(t)).url)
+      const { port, adminPort } = await startProxy(t, (await startUpstream(t)).url)
       return record(adminPort, () =>
         tenTimes(() => request(port, { method: 'PUT', path: '/jobs/17' })),
       )
@@ -210,7 +206,7 @@ const FAULTS: Readonly<
     alert: 'FencingProxyAllRefused',
     async minute(t) {
       const { url } = await startUpstream(t)
-      const { port, adminPort } = await start(t, url, { leases: {}, clients: [] })
+      const { port, adminPort } = await startProxy(t, url, { leases: {}, clients: [] })
       return record(adminPort, () => tenTimes(() => acquire(port, { scope: '/jobs/17' })))
     },
   },
@@ -218,7 +214,7 @@ const FAULTS: Readonly<
     alert: 'FencingProxyStaleWrites',
     async minute(t) {
       const upstream = await startUpstream(t)
-      const { port, adminPort } = await start(t, upstream.url)
+      const { port, adminPort } = await startProxy(t, upstream.url)
       await write(port, 2)
       return record(adminPort, () => Promise.all([write(port, 1), write(port, 2)]))
     },
@@ -228,7 +224,7 @@ const FAULTS: Readonly<
 /** Ten scopes change hands while their old owners still write. One of these comes too late. */
 async function busyMinute(t: TestContext): Promise<Recording> {
   const upstream = await startUpstream(t, ({ res }) => void setTimeout(() => res.end(), 2))
-  const { port, adminPort } = await start(t, upstream.url, { leases: {} })
+  const { port, adminPort } = await startProxy(t, upstream.url, { leases: {} })
   return record(adminPort, async () => {
     const workOn = async (scope: string) => {
       const ask = { path: `${scope}/state` }
@@ -248,16 +244,10 @@ async function busyMinute(t: TestContext): Promise<Recording> {
   })
 }
 
-async function slowWrite(t: TestContext): Promise<Recording> {
-  const upstream = await startUpstream(t)
-  const { port, adminPort } = await start(t, upstream.url, { fence: { settleMs: 0 } })
-  return record(adminPort, () => write(port, 1))
-}
-
 /** A write on a route without `settle`, to which the API responds with `status`, or else not at all. */
 async function unsettledWrite(t: TestContext, status?: number): Promise<Recording> {
   const upstream = await startUpstream(t, ({ res }) => status && res.writeHead(status).end())
-  const { port, adminPort } = await start(t, upstream.url, {
+  const { port, adminPort } = await startProxy(t, upstream.url, {
     fence: { isSettleConfigured: false },
     upstream: status === undefined ? { responseTimeoutMs: 50 } : {},
   })
@@ -265,7 +255,7 @@ async function unsettledWrite(t: TestContext, status?: number): Promise<Recordin
 }
 
 async function scan(t: TestContext): Promise<Recording> {
-  const { port, adminPort } = await start(t, (await startUpstream(t)).url)
+  const { port, adminPort } = await startProxy(t, (await startUpstream(t)).url)
   return record(adminPort, () => tenTimes(() => request(port, { method: 'POST', path: '/login' })))
 }
 
@@ -275,7 +265,7 @@ async function scrapeAtRest(t: TestContext): Promise<Scrape> {
   const folder = await temporaryFolder(t)
   const { file } = await selfSigned(folder, 'IP:127.0.0.1')
   const tls = { cert: file, key: path.join(folder, 'tls.key') }
-  const { adminPort } = await start(t, upstream.url, { tls })
+  const { adminPort } = await startProxy(t, upstream.url, { tls })
   return scrape(adminPort)
 }
 
@@ -296,7 +286,7 @@ function certificate(scraped: Scrape, expires: number, lifetime: number): Record
 async function filled(t: TestContext, percent: number): Promise<Recording> {
   const usage = () => Promise.resolve({ bytes: percent, quotaBytes: 100 })
   const store = withStore((opened) => Object.assign(opened, { usage }))
-  const { adminPort } = await start(t, (await startUpstream(t)).url, {}, store)
+  const { adminPort } = await startProxy(t, (await startUpstream(t)).url, {}, store)
   return record(adminPort, () => Promise.resolve())
 }
 
@@ -373,7 +363,6 @@ test('alerts and dashboard', async (t) => {
       ...hourOf(namespace, recorded, HOUR),
       ...hourOf(`short-${namespace}`, recorded, 2),
     ]),
-    ...hourOf('one-slow-write', await slowWrite(t), 1),
     ...hourOf('timeout', await unsettledWrite(t), 3),
     ...hourOf('queued', await unsettledWrite(t, 202), HOUR),
     ...hourOf('gateway-timeout', await unsettledWrite(t, 504), HOUR),
@@ -395,7 +384,6 @@ test('alerts and dashboard', async (t) => {
   ]
   const expected = [
     ...faults,
-    { alert: 'FencingProxySettleTooShort', namespace: 'one-slow-write' },
     { alert: 'FencingProxyResponseTimeoutTooShort', namespace: 'timeout' },
     { alert: 'FencingProxyStoreNearQuota', namespace: 'nearly-full' },
     { alert: 'FencingProxyTakeoversBlocked', namespace: 'nobody-retries' },
@@ -463,7 +451,7 @@ test('Prometheus can read every query of the dashboard', { skip: SKIP }, async (
 })
 
 test('promtool objects only to three names of prom-client', { skip: SKIP }, async (t) => {
-  const { port, adminPort } = await start(t, (await startUpstream(t)).url, { leases: {} })
+  const { port, adminPort } = await startProxy(t, (await startUpstream(t)).url, { leases: {} })
   await write(port, (await leased(port, { scope: '/jobs/17' })).token)
   const { body: input } = await request(adminPort, { path: '/metrics' })
   const { stderr } = spawnSync(PROMTOOL, ['check', 'metrics'], { input, encoding: 'utf8' })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { CLI } from '../../support/built.ts'
-import { readMetric, temporaryFolder, until, write, type Lifetime } from '../../support/harness.ts'
+import { temporaryFolder, until, write, type Lifetime } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
 import { lackingHistory, releasedCli } from '../../support/releases.ts'
 import { startSlowApi, WITHOUT_SLOW_API } from './slow-api.ts'
@@ -89,19 +89,4 @@ describe('in front of nginx and gunicorn', { concurrency: true, skip: WITHOUT_SL
       },
     )
   }
-
-  test("the proxy warns when gunicorn's queue makes short writes outlast a configured settle", async (t) => {
-    const api = await startSlowApi(t, 1)
-    const proxy = await startProgram(t, api.url, { settings: { fence: { settle: '3s' } } })
-    const queued = Array.from({ length: 60 }, () =>
-      write(proxy.port, 41, { path: '/jobs/17/state?0.3' }),
-    )
-    for (const { status } of await Promise.all(queued)) assert.equal(status, 200)
-    assert.ok((await readMetric(proxy.adminPort, 'fencing_settle_exceeded_total')) > 0)
-    await stop(proxy)
-    const [warning] = proxy.events('settle_too_short')
-    assert.equal(warning?.['settleMs'], 3_000)
-    assert.equal(warning['route'], '/jobs/{job}/**')
-    assert.ok(Number(warning['durationMs']) > 3_000)
-  })
 })

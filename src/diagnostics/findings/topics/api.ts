@@ -1,22 +1,13 @@
-/**
- * Findings about the API: whether the proxy reaches it, and whether `responseTimeout` and `settle`
- * are long enough for its writes.
- */
+/** Findings about the API: whether the proxy reaches it, and whether the waits fit its writes. */
 import { formatDuration } from '../../../base/duration.ts'
 import { groupBy, maxBy } from '../../../base/lists.ts'
-import {
-  combineSettleRules,
-  longestSettleMs,
-  needsSettle,
-  outlastsSettle,
-  type SettleRule,
-} from '../../../base/settle.ts'
-import { formatStatuses, SAFE_SETTLE } from '../../../base/settle-advice.ts'
+import { announcesWork, type SettleRule } from '../../../base/settle.ts'
+import { adviseOnSettle } from '../../../base/settle-advice.ts'
 import type { Config, Route } from '../../../config/config.ts'
-import { DEFAULT_SETTLE_AFTER, settleRuleOf } from '../../../config/settle.ts'
+import { settleRuleOf } from '../../../config/settle.ts'
 import { unmatchedMode } from '../../../core/routing/modes.ts'
 import type { Resolution } from '../../../core/routing/route.ts'
-import { NO_ROUTE, type Example, type RouteRecord, type SlowWrite } from '../../records/types.ts'
+import { NO_ROUTE, type Example, type RouteRecord } from '../../records/types.ts'
 import { inSequence } from '../../remedies/advice.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
 import { resolveExample } from '../../routes/example.ts'
@@ -79,32 +70,9 @@ interface Limits {
  * is added, renamed or enforced, and ends when the limit is raised above the write's duration.
  */
 export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
-  const { responseTimeoutMs } = evidence.config.upstream
-
-  const timeouts = withLimits(evidence, ({ timeout }) =>
-    timeout === undefined ? [] : [timeout],
-  ).filter(({ settle, limitMs }) => !settle.isConfigured && limitMs >= responseTimeoutMs)
-  for (const writes of groupBy(timeouts, ({ route }) => route))
-    yield timeLimit(
-      'response_timeout',
-      maxBy(writes, ({ at }) => at),
-      responseTimeoutMs,
-    )
-
-  // A write that has timed out has often outlasted the default settle time too. Do not report it
-  // twice.
-  const timedOut = new Set(timeouts.map(({ route }) => route))
-  const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue])
-    .filter(({ settle, durationMs }) => outlastsSettle(durationMs, settle))
-    .filter(({ settle, route }) => settle.isConfigured || !timedOut.has(route))
-  for (const writes of groupBy(slow, ({ route }) => route)) {
-    const slowest = maxBy(writes, ({ durationMs }) => durationMs)
-    const finding = timeLimit('settle_too_short', slowest, longestSettleMs(slowest.settle))
-    yield slowest.settle.isConfigured ? finding : { ...finding, isDefault: true }
-  }
-
+  yield* judgeDurations(evidence)
   const unfinished = withLimits(evidence, (record) => record.unfinished).filter(
-    ({ settle, status }) => needsSettle(status, settle),
+    ({ settle, status }) => !settle.isConfigured && announcesWork(status, settle),
   )
   for (const writes of groupBy(unfinished, ({ route, status }) => `${status} ${route}`)) {
     const { route, status, at } = maxBy(writes, (write) => write.at)
@@ -112,16 +80,27 @@ export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
   }
 }
 
-function timeLimit(kind: TimeLimit['kind'], write: SlowWrite & Limits, limitMs: number): TimeLimit {
-  const { route, example, at, durationMs } = write
-  return {
-    kind,
-    severity: 'action',
-    route,
-    example: showExample(example),
-    at: isoTime(at),
-    durationMs,
-    limitMs,
+/** One finding for each route: its last timeout, or else its slowest write. */
+function* judgeDurations(evidence: Recorded): Iterable<TimeLimit> {
+  const { responseTimeoutMs: limitMs } = evidence.config.upstream
+  const timeouts = withLimits(evidence, ({ timeout }) => (timeout === undefined ? [] : [timeout]))
+    .filter((write) => write.limitMs >= limitMs)
+    .toSorted((a, b) => b.at - a.at)
+  // A write does not time out while the API sends a byte now and then.
+  const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue])
+    .filter(({ durationMs }) => durationMs > limitMs)
+    .toSorted((a, b) => b.durationMs - a.durationMs)
+  for (const [write] of groupBy([...timeouts, ...slow], ({ route }) => route)) {
+    const { route, example, at, durationMs } = write
+    yield {
+      kind: 'response_timeout',
+      severity: 'action',
+      route,
+      example: showExample(example),
+      at: isoTime(at),
+      durationMs,
+      limitMs,
+    }
   }
 }
 
@@ -151,12 +130,7 @@ function findLimits(evidence: Recorded, example: Example, record: RouteRecord): 
   const route = routeOf(resolution) ?? recordedRoute(config, record)
   if (route === undefined || route.mode === 'pass') return undefined
   if (route.missingToken === 'pass' && !example.hasToken) return undefined
-  const settle = settleRuleOf(config, route)
-  const { destination: path } = example
-  const other =
-    path === undefined ? undefined : routeOf(resolveExample(routes, { ...example, path }))
-  if (other === undefined || other.mode === 'pass') return { route: route.path, settle }
-  return { route: route.path, settle: combineSettleRules(settle, settleRuleOf(config, other)) }
+  return { route: route.path, settle: settleRuleOf(config, route) }
 }
 
 function routeOf(resolution: Resolution): Route | undefined {
@@ -174,67 +148,39 @@ function recordedRoute({ routes }: Config, { route, isPass }: RouteRecord): Rout
 }
 
 export function describeTimeLimit(
-  finding: TimeLimit,
-  { launch }: Overview,
+  { example, at, durationMs, limitMs }: TimeLimit,
+  _: Overview,
   now: number,
 ): Described {
-  const { kind, route, example, at, durationMs, limitMs } = finding
   const write = `${nameRequest(example)} from ${nameWriter(example)}`
-  const limit = formatDuration(limitMs)
-  // A route that comes from a flag or a variable cannot have settings.
-  const isInFile = route.startsWith('/') && launch?.given === undefined
-  const settle = isInFile ? `the settle of ${nameRoute(route)}` : 'fence.settle'
-  const ends = 'This finding ends when the limit is higher, or 26 hours after the last such write.'
-  if (kind === 'response_timeout') {
-    return {
-      title: "A write has timed out, and the API may still apply it after a newer owner's write.",
-      text: `${write} got no complete response within responseTimeout (${limit}), ${ago(at, now)}, and no settle is set.`,
-      detail: ends,
-      advice: inSequence([
-        { what: 'Check whether the API hangs, and read its log.' },
-        {
-          what: `If writes can take this long, raise upstream.responseTimeout above the longest write. Or set ${settle} ${SAFE_SETTLE}.`,
-        },
-      ]),
-    }
-  }
-  const took = duration(durationMs, 'exact')
-  const wait =
-    finding.isDefault === true
-      ? `no settle is set, so newer owners wait only ${limit}`
-      : `settle is ${limit}`
+  const took = duration(Math.max(durationMs, limitMs), 'exact')
   return {
-    title: 'The settle time is too short.',
-    text: `${write} took ${took}, ${ago(at, now)}, but ${wait}.`,
-    detail: `After a crash, a store outage or a responseTimeout, such a write can land after a newer owner's. ${ends}`,
-    advice: [
+    title: 'A write has outlasted responseTimeout.',
+    text: `${write} took at least ${took}, ${ago(at, now)}, but responseTimeout is ${formatDuration(limitMs)}.`,
+    detail:
+      "After a crash or a broken connection, such a write can land after a newer owner's. This finding ends when the limit is higher, or 26 hours after the last such write.",
+    advice: inSequence([
+      { what: 'Check whether the API hangs, and read its log.' },
       {
-        what: `Set ${settle} ${SAFE_SETTLE}. The longest write takes at least ${took}. If the request only reads, as a subscription does, give it a route with mode: pass instead.`,
+        what: 'If writes can take this long, raise upstream.responseTimeout above the longest write.',
+        why: 'If the request only reads, as a subscription does, give it a route with mode: pass instead.',
       },
-    ],
+    ]),
   }
 }
 
 export function describeUnfinished(
   { route, status, at }: SettleNotConfigured,
-  _: Overview,
+  { launch }: Overview,
   now: number,
 ): Described {
-  const others = formatStatuses(DEFAULT_SETTLE_AFTER.filter((other) => other !== status))
-  const remedy =
-    status < 400
-      ? {
-          what: `Set settle ${SAFE_SETTLE}.`,
-          why: `If every ${status} is final, remove only that status from settleAfter instead. If you have not set that list, write ${others}.`,
-        }
-      : {
-          what: `If a write can outlast responseTimeout, set settle ${SAFE_SETTLE}.`,
-          why: "Without settle, newer owners wait for as long as upstream.responseTimeout. If the status comes from a gateway's timeout, also raise that.",
-        }
+  // A route that comes from a flag or a variable cannot have settings.
+  const isInFile = route.startsWith('/') && launch?.given === undefined
+  const setting = isInFile ? 'the settle of that route' : 'fence.settle'
   return {
-    title: `The API may keep working after a ${status}.`,
-    text: `A write to ${nameRoute(route)} got that status ${ago(at, now)}, and no settle is set.`,
-    detail: 'The proxy cannot see when that work ends.',
-    advice: [remedy],
+    title: `New owners wait after each ${status}.`,
+    // The remedy is part of the text, because the short status lists no advice for a note.
+    text: `A write to ${nameRoute(route)} got that status ${ago(at, now)}, and no settle is set, so they wait until responseTimeout has passed. ${sentence(adviseOnSettle(status, setting))}`,
+    advice: [],
   }
 }
