@@ -1,12 +1,5 @@
 /** Advice about the waits. Each has one wording for all messages. */
 
-/**
- * Completes "set settle …". A value that fits only the write at hand would shorten the wait for all
- * others.
- */
-export const SAFE_SETTLE =
-  "above the longest time that any write can take, including its time in the API's queue; settle also replaces the wait after a crash or a failure"
-
 /** What replaces the default wait after a status such as 202. `setting` says where to set it. */
 export function adviseOnSettle(status: number, setting = 'settle'): string {
   return `set ${setting} to the longest time that the API works after a response, or to 0s if every ${status} is final`

@@ -16,12 +16,12 @@ function settleMs(facts: Omit<ExchangeFacts, 'endedBy'>, rule = RULE) {
   return settleMsAfter({ lastSentAt: NOW - 10, endedBy: 'upstream', ...facts }, rule, NOW)
 }
 
-const [ENDED, QUEUED, UNKNOWN] = [0, 5, 50]
+const [ENDED, UNKNOWN] = [0, 50]
 
 for (const [name, facts, expected] of [
   ['a write that was never sent has ended', { sent: 'nothing' }, ENDED],
   ['a response ends a complete request', { sent: 'all', status: 200 }, ENDED],
-  ['a 202 waits for the queue', { sent: 'all', status: 202 }, QUEUED],
+  ['a 202 settles', { sent: 'all', status: 202 }, UNKNOWN],
   ['a 504 is an unknown outcome', { sent: 'all', status: 504 }, UNKNOWN],
   ['a listed 400 is an unknown outcome', { sent: 'all', status: 400 }, UNKNOWN],
   ['a request without a response settles', { sent: 'all' }, UNKNOWN],
@@ -39,9 +39,9 @@ for (const [name, facts, expected] of [
   test(name, () => assert.equal(settleMs(facts), expected))
 }
 
-test('a gRPC timeout ends a write where a 504 does', () => {
-  const facts = { sent: 'all', status: 200, grpcStatuses: [4] } as const
-  assert.equal(settleMs(facts, { ...RULE, statuses: [202] }), ENDED)
+test('a gRPC timeout settles like a failure, even if its status is listed', () => {
+  const facts = { sent: 'all', status: 202, grpcStatuses: [4] } as const
+  assert.equal(settleMs(facts, { ...RULE, isConfigured: true }), UNKNOWN)
 })
 
 test('the longest settle time is the greater of the two', () => {

@@ -119,9 +119,10 @@ export function readLive(sources: LiveSources, scope: string): Live | undefined 
     asking: asking.map(({ holder, askedAt }) => ({ holder, since: timeOf(clock, askedAt) })),
     writes: writes.flatMap((write) => describeWrite(sources, write, write.sentAt)),
     waits: waits.flatMap(({ write, since }) => describeWrite(sources, write, since)),
-    settling: settling.map(({ token, until }) => ({
+    settling: settling.map(({ token, until, cause }) => ({
       token: formatToken(token),
       until: timeOf(clock, until),
+      ...(cause !== undefined && { cause }),
     })),
   }
 }
@@ -157,6 +158,7 @@ function describeWrite({ barrier, clock }: LiveSources, write: Write, since: num
       since: timeOf(clock, Math.min(since, clock.now())),
       silentSince: silentSince === undefined ? null : timeOf(clock, silentSince),
       ...(endsBy !== undefined && { endsBy: timeOf(clock, endsBy) }),
+      ...(exchange?.isOverdue === true && { isOverdue: true }),
       ...(settleMs !== undefined && { settleMs }),
       ...(waitsIn !== undefined && { waitsIn }),
     },
@@ -180,7 +182,8 @@ function timeOf(clock: Clock, at: number): string {
  * scopes with waits.
  */
 function mayNeedAttention({ exchange, overtakenBy }: Write): boolean {
-  return exchange?.silentSince !== undefined || overtakenBy !== undefined
+  const isAwaited = exchange?.silentSince !== undefined || exchange?.isOverdue === true
+  return isAwaited || overtakenBy !== undefined
 }
 
 /** The order in which stores list scopes: by UTF-8 bytes, which equals code point order. */

@@ -1,6 +1,7 @@
 import type { Indexed } from '../../base/dense-set.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { combineSettleRules, type SettleRule } from '../../base/settle.ts'
+import type { SettleCause } from '../../base/settle-cause.ts'
 import type { Barrier } from './barrier.ts'
 import type { Decision } from './decision.ts'
 import type { Fence } from './fence.ts'
@@ -57,6 +58,8 @@ export class Admission implements Indexed {
   outOfOrder: Write | undefined
   /** How long the request settles, once it has ended. */
   settleMs = 0
+  /** Set if the write is overdue. Resolves after `end`, and never rejects. */
+  whenOverdueEnded: Promise<void> | undefined
   readonly #fence: Fence
   readonly #barrier: Barrier
   readonly #rules: AdmissionRules
@@ -144,11 +147,11 @@ export class Admission implements Indexed {
   }
 
   /** Like `Barrier.end`. The request settles in all of its scopes. */
-  end(settleMs: number): void {
+  end(settleMs: number, cause?: SettleCause): void {
     this.settleMs = settleMs
     for (const part of this.parts) {
       part.exchange = undefined
-      this.#barrier.end(part, settleMs)
+      this.#barrier.end(part, settleMs, cause)
     }
   }
 
@@ -157,10 +160,10 @@ export class Admission implements Indexed {
     for (const part of this.parts) this.#barrier.abandon(part)
   }
 
-  /** Aborts the request if it is being sent. A buffered body only gets a limit, and may finish. */
+  /** Aborts the request if it is being sent. A whole request only gets a limit, and may finish. */
   abort(): void {
     const { exchange } = this.parts[0]
-    if (exchange?.limitIfBuffered?.() !== true) exchange?.abort()
+    if (exchange?.limitIfWhole?.() !== true) exchange?.abort()
   }
 
   /**
@@ -251,9 +254,12 @@ function overtakenOnce(exchange: WriteExchange): WriteExchange {
       exchange.overtake()
     },
     abort: () => exchange.abort(),
-    limitIfBuffered: () => exchange.limitIfBuffered?.() === true,
+    limitIfWhole: () => exchange.limitIfWhole?.() === true,
     get endsBy() {
       return exchange.endsBy
+    },
+    get isOverdue() {
+      return exchange.isOverdue === true
     },
     get silentSince() {
       return exchange.silentSince

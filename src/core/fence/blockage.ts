@@ -1,12 +1,15 @@
 /** Says what a newer owner waits for at the barrier. It decides nothing. */
+import { adviseOnSettle } from '../../base/settle-advice.ts'
+import type { SettleCause } from '../../base/settle-cause.ts'
 import type { Barrier } from './barrier.ts'
 import type { Write } from './write.ts'
 
+/** `ms` is how much longer the wait lasts. For an open write, that holds if the upstream stays silent. */
 export type Blockage =
   /** An older write has not ended. */
-  | { readonly is: 'open' }
-  /** Every older write has ended, but may take effect for another `ms`. */
-  | { readonly is: 'settling'; readonly ms: number }
+  | { readonly is: 'open'; readonly ms: number; readonly isOverdue: boolean }
+  /** Every older write has ended, but may still take effect. Another session's cause is not known. */
+  | { readonly is: 'settling'; readonly ms: number; readonly cause: SettleCause | undefined }
 
 /**
  * Undefined if this replica knows of no older write. `elsewhereMs` is how long the writes of sessions
@@ -20,7 +23,54 @@ export function blockageOf(
 ): Blockage | undefined {
   const { writes, settling } = barrier.state(scope)
   const isOlder = (other: Pick<Write, 'token'>) => other.token < token
-  if (writes.some(isOlder)) return { is: 'open' }
-  const ms = Math.max(elsewhereMs, ...settling.filter(isOlder).map(({ until }) => until - now))
-  return ms > 0 ? { is: 'settling', ms } : undefined
+  const open = writes.filter(isOlder).map(({ exchange, request }): Blockage => {
+    const ms = (exchange?.endsBy ?? now) - now + (request?.settle.afterEndMs ?? 0)
+    return { is: 'open', ms, isOverdue: exchange?.isOverdue === true }
+  })
+  const ended = settling
+    .filter(isOlder)
+    .map(({ until, cause }): Blockage => ({ is: 'settling', ms: until - now, cause }))
+  if (elsewhereMs > 0) ended.push({ is: 'settling', ms: elsewhereMs, cause: undefined })
+  return longestBlockage([...open, ...ended])
+}
+
+/** An open write comes first, because its end is not known yet. */
+export function longestBlockage(all: readonly (Blockage | undefined)[]): Blockage | undefined {
+  const isOpen = ({ is }: Blockage) => Number(is === 'open')
+  const known = all.filter((one) => one !== undefined)
+  return known.sort((a, b) => isOpen(b) - isOpen(a) || b.ms - a.ms)[0]
+}
+
+/** Tells a waiting client why it waits, and which setting ends that wait, if one does. */
+export function describeBlockage(blockage: Blockage | undefined): string {
+  if (blockage === undefined) return ELSEWHERE
+  const seconds = Math.ceil(blockage.ms / 1000)
+  if (blockage.is === 'open') {
+    return blockage.isOverdue
+      ? `An older write of this scope has outlasted upstream.responseTimeout. The proxy waits until the API has finished it, for at most another ${seconds} s.`
+      : 'An older write of this scope has not ended yet.'
+  }
+  const fact = `An older write of this scope may still take effect, for about ${seconds} s`
+  return `${fact}${describeCause(blockage.cause)}`
+}
+
+const ELSEWHERE =
+  'An older write of this scope is in flight or settling at another replica. "fencing-proxy show" with the scope says why, and which setting ends that wait.'
+
+function describeCause(cause: SettleCause | undefined): string {
+  switch (cause?.is) {
+    case undefined:
+      return ', because another replica or an earlier run of the proxy has forwarded it.'
+    case 'unknown':
+      return ', because its outcome is unknown.'
+    case 'overdue':
+      return ', because it had outlasted upstream.responseTimeout when the proxy closed its connection.'
+    case 'status': {
+      const { status, isSettleConfigured } = cause
+      const fact = `, because the API responded ${status}.`
+      if (status >= 400) return `${fact} Its work can go on after that status.`
+      if (isSettleConfigured) return `${fact} The setting settle says how long it works after that.`
+      return `${fact} The operator can ${adviseOnSettle(status)}.`
+    }
+  }
 }

@@ -6,7 +6,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import type { Outcome } from '../../base/outcome.ts'
+import type { ExchangeFacts, Outcome } from '../../base/outcome.ts'
+import type { WriteInfo } from '../../base/sender.ts'
 import type { Write } from '../fence/write.ts'
 import type { ParseError, Unparsed } from '../../http/parse-error.ts'
 import type { Problem, ResponseDetails } from '../../http/problems.ts'
@@ -63,6 +64,8 @@ interface WriteEvents {
    * may never end, or the proxy may crash first.
    */
   stillOpen(request: Request, upstreamMs: number): void
+  /** The exchange of an overdue write has ended. `writeEnded` has reported its timeout. */
+  overdueEnded(request: Request, write: WriteInfo, facts: ExchangeFacts): void
   unenforced(request: Request, settings: ProxySettings, unenforced: Unenforced): void
   /** The upstream may have got only a part of a fenced write's body. */
   cutOff(request: Request, settings: ProxySettings, write: Write): void

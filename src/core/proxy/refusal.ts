@@ -2,13 +2,12 @@
  * Describes a refusal for the response, the log and the history, and finds the scopes that caused
  * it. Pure.
  */
-import { formatDuration } from '../../base/duration.ts'
 import type { Outcome } from '../../base/outcome.ts'
-import { SAFE_SETTLE } from '../../base/settle-advice.ts'
+import { WHOLE_BODY_TIMEOUTS } from '../../base/settle.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { beginsGeneration } from '../../base/token.ts'
 import { isOvertaken } from '../fence/admission.ts'
-import type { Blockage } from '../fence/blockage.ts'
+import { describeBlockage, longestBlockage, type Blockage } from '../fence/blockage.ts'
 import {
   BELOW_FLOOR,
   EARLIER_GENERATION,
@@ -51,7 +50,7 @@ export function refusalOf(request: Request, event: WriteEvent): RefusalReport | 
   if (result !== 'unknown') return { result, causes }
   const isSpent = event.kind === 'fenced' && write.once === true
   if (outcome.why === 'timeout')
-    return { result, causes, status: 504, detail: timeoutDetail(request, event, isSpent) }
+    return { result, causes, status: 504, detail: timeoutDetail(event, isSpent) }
   const status = outcome.why === 'client-timeout' ? 408 : undefined
   return { result, causes, status, detail: isSpent ? UNKNOWN_ONCE : undefined }
 }
@@ -78,11 +77,7 @@ export function describeRefusal(
 
 /** Explains why a wait at the barrier has timed out. A request has one blockage for each scope. */
 export function explainBlockage(blockages: readonly (Blockage | undefined)[]): Explanation {
-  const ms = Math.max(...blockages.map((one) => (one?.is === 'settling' ? one.ms : 0)))
-  const fact =
-    ms > 0 && !blockages.some((one) => one?.is === 'open')
-      ? `An older write of this scope may still take effect, for about ${Math.ceil(ms / 1000)} s.`
-      : 'An older write of this scope has not ended yet.'
+  const fact = describeBlockage(longestBlockage(blockages))
   return { detail: `${fact} Nothing was forwarded. Try again.` }
 }
 
@@ -102,24 +97,25 @@ function causesOf(write: WriteInfo, result: Refusal): readonly WriteInfo[] {
 }
 
 /** The log message for a write that has exceeded `responseTimeout`. */
-export function timeoutMessage(request: Request, event: ForwardedWrite): string {
-  return `a write has outlasted upstream.responseTimeout; it may still land, and ${describeWait(request, event)}; ${TIMEOUT_REMEDY}`
+export function timeoutMessage(event: ForwardedWrite): string {
+  return `a write has outlasted upstream.responseTimeout; it may still land, and ${describeWait(event)}; ${TIMEOUT_REMEDY}`
 }
 
-function timeoutDetail(request: Request, event: ForwardedWrite, isSpent: boolean): string {
+function timeoutDetail(event: ForwardedWrite, isSpent: boolean): string {
   const retry = isSpent
     ? SPENT
     : 'If you retry with the same token, the API may run both writes at once.'
-  return `The API has not responded within upstream.responseTimeout. The write may still land, and ${describeWait(request, event)}. ${retry} If the API needs this long, the operator must ${TIMEOUT_REMEDY}.`
+  return `The API has not responded within upstream.responseTimeout. The write may still land, and ${describeWait(event)}. ${retry} If the API needs this long, the operator must ${TIMEOUT_REMEDY}.`
 }
 
-function describeWait({ rules }: Request, { kind }: ForwardedWrite): string {
-  return kind === 'fenced' && rules !== undefined
-    ? `newer owners wait only ${formatDuration(rules.settle.afterEndMs)} more for it`
-    : 'nobody waits for it, because it is not fenced'
+function describeWait({ kind, outcome }: ForwardedWrite): string {
+  if (kind !== 'fenced') return 'nobody waits for it, because it is not fenced'
+  return outcome.kind === 'unknown' && outcome.isOverdue === true
+    ? `newer owners wait for it, up to ${WHOLE_BODY_TIMEOUTS} times that timeout`
+    : 'newer owners wait until it has settled'
 }
 
-const TIMEOUT_REMEDY = `raise upstream.responseTimeout, or set settle ${SAFE_SETTLE}`
+const TIMEOUT_REMEDY = 'raise upstream.responseTimeout above the time of the longest write'
 
 const SPENT =
   'This route takes each token once, and this one is spent: find out whether the write was applied, and if not, send it with a new token.'

@@ -2,7 +2,7 @@
  * Logs the requests that the fence refuses, and the writes with an unknown outcome. A request with
  * several scopes gets a separate line for each.
  */
-import type { Outcome } from '../../base/outcome.ts'
+import type { ExchangeFacts, Outcome } from '../../base/outcome.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { formatToken, type Token } from '../../base/token.ts'
 import { REFUSALS } from '../../http/problems.ts'
@@ -175,7 +175,7 @@ function logUnknownOutcome(
 ): void {
   const { id, req } = request
   const { write } = event
-  const message = why === 'timeout' ? timeoutMessage(request, event) : OUTCOME_UNKNOWN
+  const message = why === 'timeout' ? timeoutMessage(event) : OUTCOME_UNKNOWN
   if (event.kind === 'fenced') {
     for (const { route, scope, token } of write.parts ?? [write]) {
       const about = { route, scope, token: formatIfAny(token), reason: why, requestId: id }
@@ -185,6 +185,28 @@ function logUnknownOutcome(
     const about = { route: write.route, scope: write.scope, reason: why, requestId: id }
     refusals.warn({ event: 'outcome_unknown', ...about }, message, () => clients.of(req))
   }
+}
+
+/** Tells the operator what has become of a write whose client got only a timeout. */
+export function logOverdueEnd(
+  { log }: ReportDependencies,
+  { id }: Request,
+  write: WriteInfo,
+  facts: ExchangeFacts,
+): void {
+  const { status, upstreamMs: durationMs } = facts
+  for (const { route, scope, token } of write.parts ?? [write]) {
+    const about = { route, scope, token: formatIfAny(token), status, durationMs, requestId: id }
+    const level = status === undefined ? 'warn' : 'info'
+    log[level]({ event: 'overdue_write_ended', ...about }, describeOverdueEnd(facts))
+  }
+}
+
+function describeOverdueEnd({ status, endedBy }: ExchangeFacts): string {
+  const write = 'a write that had outlasted upstream.responseTimeout'
+  if (status !== undefined) return `the upstream has responded ${status} to ${write}`
+  const who = endedBy === 'upstream' ? 'upstream' : 'proxy'
+  return `the ${who} has closed the connection of ${write}; it is unknown whether the upstream applied it`
 }
 
 function formatIfAny(token: Token | undefined): string | undefined {

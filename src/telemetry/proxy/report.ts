@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { Outcome } from '../../base/outcome.ts'
+import type { ExchangeFacts, Outcome } from '../../base/outcome.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import type { Write } from '../../core/fence/write.ts'
 import { titleOf, type Problem, type ResponseDetails } from '../../http/problems.ts'
@@ -17,7 +17,7 @@ import { UNROUTED, settleRuleFor, type Plan } from '../../core/proxy/plan.ts'
 import { BufferCondition } from './buffer-condition.ts'
 import type { ReportDependencies, ReportSettings } from './dependencies.ts'
 import { noteRefusedRead, noteUnenforced, noteWrite } from './history.ts'
-import { logCutOff, logRefusedRead, logUnenforced, logWrite } from './log.ts'
+import { logCutOff, logOverdueEnd, logRefusedRead, logUnenforced, logWrite } from './log.ts'
 import { exampleOfRead, isRewrite, recordIfEndless, recordInvalid, recordWrite } from './records.ts'
 import { describeRefusal, type RefusalReport } from '../../core/proxy/refusal.ts'
 import { preferredWaitMs, type Request } from '../../core/proxy/request.ts'
@@ -132,6 +132,12 @@ export class Report implements ProxyEvents {
       config.upstream.responseTimeoutMs,
     )
     this.#deps.recorder.recordOpen(request, route, upstreamMs, recording)
+  }
+
+  overdueEnded(request: Request, write: WriteInfo, facts: ExchangeFacts): void {
+    logOverdueEnd(this.#deps, request, write, facts)
+    // Only a response shows how long the write really took.
+    if (facts.status !== undefined) this.stillOpen(request, facts.upstreamMs ?? 0)
   }
 
   waiting(req: IncomingMessage, { route }: Write, where: 'commit' | 'barrier'): () => void {

@@ -3,7 +3,7 @@ import type { Commit } from '../../store/store.ts'
 import type { Peer } from './peers.ts'
 import { CLOCK_ERROR } from './session.ts'
 
-/** The state that a replica passes on when it stops cleanly. */
+/** The state that a replica passes on when it stops. */
 export interface Remains {
   readonly isShared: boolean
   /** The replica's stored session metadata. */
@@ -36,9 +36,27 @@ export function lastCommit(draft: Commit, { isShared, info, settlingMs, silent }
   const stopped: SessionInfo = {
     ...info,
     sessionTtlMs: 0,
-    silenceMs: Math.ceil(settlingMs / (isShared ? 1 - CLOCK_ERROR : 1)),
+    silenceMs: withClockError(settlingMs, isShared),
     stopped: true,
     ...(observed.length > 0 && { observed }),
   }
   return { ...commit, metadata: formatSessionInfo(stopped) }
+}
+
+/**
+ * Completes the commit of a stop that has aborted writes. The session stays as after a crash, so a
+ * commit is needed only if an overdue write settles for longer than the wait after a crash.
+ */
+export function uncleanCommit(
+  draft: Commit,
+  { isShared, info, settlingMs }: Remains,
+): Commit | undefined {
+  if (info.sessionTtlMs + settlingMs <= info.silenceMs) return undefined
+  const silenceMs = info.sessionTtlMs + withClockError(settlingMs, isShared)
+  return { ...draft, metadata: formatSessionInfo({ ...info, silenceMs }) }
+}
+
+/** Other replicas measure the time on their own clocks, which may run faster. */
+function withClockError(ms: number, isShared: boolean): number {
+  return Math.ceil(ms / (isShared ? 1 - CLOCK_ERROR : 1))
 }

@@ -8,7 +8,7 @@ import { SharedPool } from './pool.ts'
 
 /**
  * The HTTP/1.1 client for the upstream. It handles headers, framing and timeouts, and reports the
- * facts of each exchange exactly once.
+ * facts of each exchange.
  *
  * Why not a library: the barrier has to know whether any byte of a request may have been sent,
  * whether all were, and whether the response was complete. http-proxy reports none of this, and it
@@ -36,17 +36,18 @@ export function createForwarder(
   const { pins = new Pins() } = settings
   const deadlines = new Deadlines<HttpExchange>()
   const stop: StopState = { slowUploadMs: undefined }
+  const openExchanges = () => deadlines.all.filter((exchange) => !exchange.isOverdue)
   return {
     send(outgoing) {
       const exchange = new HttpExchange(outgoing, settings, deadlines, stop)
       exchange.begin(pools[outgoing.traffic], pins)
       return exchange
     },
-    openExchanges: () => deadlines.all,
+    openExchanges,
     refuseUploads: (slowMs) => void (stop.slowUploadMs = slowMs),
-    isInUse: () => deadlines.all.some((exchange) => exchange.connection !== undefined),
+    isInUse: () => openExchanges().some((exchange) => exchange.connection !== undefined),
     close() {
-      for (const exchange of deadlines.all) exchange.abortFor('stopping')
+      for (const exchange of openExchanges()) exchange.abortFor('stopping')
       for (const pool of Object.values(pools)) pool.close()
       return Promise.resolve()
     },

@@ -82,17 +82,30 @@ export class ResponseWriter {
     if (this.isDiscarding) return
     this.isDiscarding = true
     this.#timeouts.limit()
-    this.resetClient()
+    this.#resetClient()
     this.#timeouts.await('upstream')
     if (TRAFFIC[this.#outgoing.traffic].outlivesClient) this.resume()
     else this.#events.abortFor('left')
+  }
+
+  /** Discards the rest of the response, and never touches the client again. */
+  leaveClient(): void {
+    this.truncate()
+    this.isDiscarding = true
+    this.#timeouts.await('upstream')
+    this.resume()
+  }
+
+  /** Disconnects the client if it has got a part of the response, and will not get the rest. */
+  truncate(): void {
+    if (!this.isDiscarding && this.#outgoing.res.headersSent) this.#resetClient()
   }
 
   /**
    * Resets the client's connection. After an ordinary close, a truncated HTTP/1.0 response would
    * look complete.
    */
-  resetClient(): void {
+  #resetClient(): void {
     drop(this.#outgoing.req.socket)
   }
 

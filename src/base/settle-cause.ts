@@ -1,0 +1,16 @@
+/** Why a write settles, for those who wait for it. It decides nothing. Pure. */
+import type { ExchangeFacts } from './outcome.ts'
+import { isAnswered, type SettleRule } from './settle.ts'
+
+export type SettleCause =
+  /** The upstream has sent a status of `settleAfter`. */
+  | { readonly is: 'status'; readonly status: number; readonly isSettleConfigured: boolean }
+  /** The write was overdue, and the proxy has closed its connection. */
+  | { readonly is: 'overdue' }
+  | { readonly is: 'unknown' }
+
+export function settleCauseOf(facts: ExchangeFacts, rule: SettleRule): SettleCause {
+  if (facts.overdueUntil !== undefined) return { is: 'overdue' }
+  if (!isAnswered(facts)) return { is: 'unknown' }
+  return { is: 'status', status: facts.status, isSettleConfigured: rule.isConfigured }
+}

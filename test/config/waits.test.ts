@@ -1,0 +1,120 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import fc from 'fast-check'
+import type { ExchangeFacts } from '../../src/base/outcome.ts'
+import { combineSettleRules, settleMsAfter } from '../../src/base/settle.ts'
+import { crashSettleMs, settleRuleOf, type WaitSettings } from '../../src/config/settle.ts'
+
+interface Given {
+  readonly settle?: number | undefined
+  readonly settleAfter?: number[] | undefined
+}
+
+interface Written {
+  readonly timeoutMs: number
+  readonly fence: Given
+  /** All of them match the write. */
+  readonly routes: readonly Given[]
+}
+
+function settingsOf({ timeoutMs, fence, routes }: Written): WaitSettings {
+  return {
+    upstream: { responseTimeoutMs: timeoutMs },
+    store: { type: 'sqlite' },
+    fence: {
+      settleMs: fence.settle ?? 5_000,
+      isSettleConfigured: fence.settle !== undefined,
+      settleAfter: fence.settleAfter ?? [],
+      bufferBytes: 0,
+    },
+    routes: routes.map((route) => ({ ...route, mode: 'enforce' })),
+  }
+}
+
+/** The write was sent at the time 0. */
+function waitMs(written: Written, facts: Partial<ExchangeFacts>, now: number): number {
+  const settings = settingsOf(written)
+  const rules = settings.routes.map((route) => settleRuleOf(settings, route))
+  const all = { sent: 'all', lastSentAt: 0, endedBy: 'upstream', ...facts } as const
+  return settleMsAfter(all, rules.reduce(combineSettleRules), now)
+}
+
+const DEFAULTS = { timeoutMs: 60_000, fence: {}, routes: [{}] }
+const settling = (settle: number) => ({ ...DEFAULTS, fence: { settle } })
+
+// prettier-ignore
+for (const [name, written, status, endedAt, expected] of [
+  ['without settle, a 202 waits until responseTimeout', DEFAULTS,         202,       1_000,  59_000],
+  ['without settle, a late 202 waits 5 seconds',        DEFAULTS,         202,       59_000, 5_000],
+  ['a 503 waits until responseTimeout',                 DEFAULTS,         503,       1_000,  59_000],
+  ['a 500 is final',                                    DEFAULTS,         500,       1_000,  0],
+  ['with settle, a 202 waits that long',                settling(7_000),  202,       1_000,  7_000],
+  ['with settle 0, a 202 is final',                     settling(0),      202,       1_000,  0],
+  ['settle adds to responseTimeout after a 504',        settling(7_000),  504,       1_000,  66_000],
+  ['settle adds to responseTimeout after a reset',      settling(200),    undefined, 1_000,  59_200],
+  ['settle follows an exchange of any length',          settling(7_000),  504,       90_000, 7_000],
+] as const) {
+  test(name, () => assert.equal(waitMs(written, { status }, endedAt), expected))
+}
+
+test('the lists of fence and of a route add to the default statuses', () => {
+  const written = { ...DEFAULTS, fence: { settleAfter: [201] }, routes: [{ settleAfter: [200] }] }
+  const settles = (status: number) => waitMs(written, { status }, 0) > 0
+  const statuses = [200, 201, 202, 204, 500, 502, 503, 504]
+  assert.deepEqual(statuses.filter(settles), [200, 201, 202, 502, 503, 504])
+})
+
+test('a crash waits responseTimeout, plus settle if that is set', () => {
+  const waits = [DEFAULTS, settling(200)].map((written) => crashSettleMs(settingsOf(written)))
+  assert.deepEqual(waits, [60_000, 60_200])
+})
+
+test('an overdue write that the proxy closes waits for the rest of its limit, and then for settle', () => {
+  const facts = { endedBy: 'stopping', overdueUntil: 600_000 } as const
+  assert.equal(waitMs(settling(7_000), facts, 100_000), 507_000)
+})
+
+/** The waits that the manual of 1.0.4 promises. */
+function waitsOfLastRelease(written: Written, facts: Partial<ExchangeFacts>, now: number) {
+  const { timeoutMs, fence, routes } = written
+  const settles = routes.map(({ settle }) => settle ?? fence.settle)
+  const statuses = routes.flatMap((one) => one.settleAfter ?? fence.settleAfter ?? [202, 502, 504])
+  const afterEndMs = Math.max(...settles.map((ms) => ms ?? 5_000))
+  const afterSendMs = settles.includes(undefined) ? timeoutMs : 0
+  const crashMs = Math.max(afterEndMs, afterSendMs)
+  const { sent, status, hasChallenge, grpcStatuses } = facts
+  const isAnswered = sent === 'all' || (status === 401 && hasChallenge === true)
+  const isGrpcTimeout = grpcStatuses?.includes(4) === true && statuses.includes(504)
+  if (sent === 'nothing') return { crashMs, ms: 0 }
+  if (isAnswered && status !== undefined && !isGrpcTimeout) {
+    if (!statuses.includes(status)) return { crashMs, ms: 0 }
+    if (status < 400) return { crashMs, ms: afterEndMs }
+  }
+  return { crashMs, ms: Math.max(afterEndMs, afterSendMs - now) }
+}
+
+test('no configuration waits less than on 1.0.4', () => {
+  const optional = <T>(value: fc.Arbitrary<T>) => fc.option(value, { nil: undefined, freq: 2 })
+  const ms = fc.oneof(fc.nat(200_000), fc.constantFrom(0, 200, 5_000, 60_000))
+  const status = fc.constantFrom(200, 201, 202, 401, 500, 502, 503, 504)
+  const given = fc.record({ settle: optional(ms), settleAfter: optional(fc.uniqueArray(status)) })
+  const written = fc.record({
+    timeoutMs: ms,
+    fence: given,
+    routes: fc.array(given, { minLength: 1, maxLength: 3 }),
+  })
+  const facts = fc.record({
+    sent: fc.constantFrom('nothing', 'part', 'all', 'all', 'messages'),
+    status: fc.option(status, { nil: undefined }),
+    hasChallenge: fc.boolean(),
+    grpcStatuses: optional(fc.subarray([0, 4])),
+  })
+  fc.assert(
+    fc.property(written, facts, ms, (written, facts, now) => {
+      const before = waitsOfLastRelease(written, facts, now)
+      assert.ok(waitMs(written, facts, now) >= before.ms)
+      assert.ok(crashSettleMs(settingsOf(written)) >= before.crashMs)
+    }),
+    { numRuns: 10_000 },
+  )
+})
