@@ -7,7 +7,7 @@ import { shared, testWith } from '../kubelet/suite.ts'
 import { SERVICE, span } from './manual.ts'
 import { debianPackageOf } from './packages.ts'
 import { recoverByLog, recoverByManual } from './recovery.ts'
-import { bootServer } from './server.ts'
+import { ADDRESS, bootServer } from './server.ts'
 import {
   addAdminSocket,
   chooseAddress,
@@ -51,6 +51,7 @@ describe('a new installation', () => {
   })
 
   testWith(installed, 'the proxy serves a specific address after a reboot', async (server) => {
+    await assert.rejects(server.type(`curl http://${ADDRESS}:8080`), /Failed to connect/)
     await chooseAddress(server)
     const stale = await server.takeOver()
     await assert.rejects(server.type('curl http://127.0.0.1:8080'), /Failed to connect/)
@@ -85,7 +86,8 @@ describe('an upgrade from the last release', () => {
     await install(server, '/old.deb')
     await moveTrial(server)
     await addAdminSocket(server)
-    await chooseAddress(server)
+    // That release listens on every address, and the upgrade must keep them.
+    server.host = ADDRESS
 
     const stale = await server.takeOver()
     const oldProcess = await server.property('fencing-proxy', 'MainPID')

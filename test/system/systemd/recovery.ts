@@ -7,7 +7,7 @@ import { captures } from '../../support/docs/pages.ts'
 import type { Lifetime } from '../../support/harness.ts'
 import { eventually } from '../kubelet/waiting.ts'
 import { BACKUP, RECOVERY, sample, span } from './manual.ts'
-import { STALE, writeCommand, type Server } from './server.ts'
+import { STALE, type Server } from './server.ts'
 import { CONFIG, install } from './service.ts'
 
 const STATE = '/var/lib/private/fencing-proxy'
@@ -62,7 +62,7 @@ async function loseMarks(t: Lifetime, server: Server, damage: string) {
   const stale = await server.takeOver()
   await run(`systemctl stop fencing-proxy.socket && ${damage}`)
   await run('journalctl --lines 1 --cursor-file /run/cursor && systemctl start fencing-proxy')
-  const worker = await keepSending(t, server, 'worker', writeCommand(stale, STALE))
+  const worker = await keepSending(t, server, 'worker', server.writeCommand(stale, STALE))
   const scraper = await keepSending(
     t,
     server,

@@ -57,6 +57,8 @@ export class Server {
   readonly machine: Machine
   /** That of the last `store resume`. */
   generation = 0
+  /** Where workers reach the proxy. */
+  host = '127.0.0.1'
   #number = 41
 
   constructor(machine: Machine) {
@@ -104,13 +106,13 @@ export class Server {
     const token = () => `${this.generation}.${this.#number}`
     const stale = token()
     this.#number++
-    assert.equal(await this.machine.run(writeCommand(token(), '/current')), '200\n')
+    assert.equal(await this.machine.run(this.writeCommand(token(), '/current')), '200\n')
     return stale
   }
 
   /** Also checks that no stale write has ever reached the API. */
   async assertRefuses(token: string): Promise<void> {
-    assert.equal(await this.machine.run(writeCommand(token, STALE)), '409\n')
+    assert.equal(await this.machine.run(this.writeCommand(token, STALE)), '409\n')
     await this.assertNoStaleWrite()
   }
 
@@ -123,10 +125,10 @@ export class Server {
       "journalctl --lines 60 --unit 'fencing-proxy*' --unit trial --unit '*api.service'",
     )
   }
-}
 
-/** The command prints the status, or 000 without a response. */
-export function writeCommand(token: string, target: string): string {
-  const headers = `-H 'Fencing-Token-Scope: maintenance' -H 'Fencing-Token: ${token}'`
-  return `curl -sS --max-time 600 -o /dev/null -w '%{http_code}\\n' -X PUT ${headers} http://${ADDRESS}:8080${target}`
+  /** The command prints the status, or 000 without a response. */
+  writeCommand(token: string, target: string): string {
+    const headers = `-H 'Fencing-Token-Scope: maintenance' -H 'Fencing-Token: ${token}'`
+    return `curl -sS --max-time 600 -o /dev/null -w '%{http_code}\\n' -X PUT ${headers} http://${this.host}:8080${target}`
+  }
 }

@@ -57,6 +57,7 @@ export async function chooseAddress(server: Server): Promise<void> {
     'fencing-proxy.socket',
     sample(SERVICE, 'address').replace('192.0.2.10', ADDRESS),
   )
+  server.host = ADDRESS
   await server.type(sample(SERVICE, 'reopen'))
   await server.ready()
 }
