@@ -69,6 +69,8 @@ WORKDIR /var/lib/fencing-proxy
 USER 65532:65532
 # Holds the marks. They are lost with the container unless this volume outlives it.
 VOLUME ["/var/lib/fencing-proxy"]
+# Makes the data port listen on every address by default, so that it can be published.
+ENV FENCING_IMAGE=true
 # The admin port is not exposed: it listens on loopback unless FENCING_PROXY_ADMIN changes that.
 EXPOSE 8080
 # Each check starts Node.js, so there are few once the proxy is healthy. Debian 12's buildah refuses --start-interval.

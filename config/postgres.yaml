@@ -4,6 +4,9 @@ upstream:
 routes:
   - path: /jobs/{job:int}/**
 
+# Replicas must reach each other here. Give each its own address, as in FENCING_PROXY_ADVERTISE=10.0.0.11.
+listen: 0.0.0.0:8080
+
 store:
   type: postgres
 

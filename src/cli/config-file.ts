@@ -9,21 +9,21 @@ import type { Reloaded } from '../diagnostics/views.ts'
 import type { Conditions } from '../base/conditions.ts'
 import { asError } from '../base/errors.ts'
 import { readRegularFile } from '../base/regular-file.ts'
-import type { Config } from '../config/config.ts'
+import type { Config, Loaded } from '../config/config.ts'
 import { formatConfigError } from '../config/errors.ts'
-import { fileOf } from '../config/sources.ts'
-import { replacedRoutes } from '../config/warnings.ts'
 import { StartError } from '../server/errors.ts'
 import type { Running } from '../server/serve.ts'
-import { loadSettings, type SettingFlags } from './settings.ts'
 
 const POLL_MS = 1_000
 
 const NO_FILE =
   'the proxy was started without a configuration file, so no route or other setting has changed. To use a file, restart it with --config.'
 
+/** Loads the configuration as at the start, given the file's text or the error from reading it. */
+type Load = (text: string | Error | undefined) => Loaded
+
 export class ConfigFile {
-  readonly #flags: SettingFlags
+  readonly #load: Load
   readonly #path: string | undefined
   /**
    * The configuration from the start or the last successful reload, including settings that need a
@@ -39,9 +39,9 @@ export class ConfigFile {
   #rejected: string | undefined
   #queue: Promise<unknown> = Promise.resolve()
 
-  constructor(flags: SettingFlags, config: Config) {
-    this.#flags = flags
-    this.#path = fileOf({ file: flags.config, env: process.env })
+  constructor(path: string | undefined, load: Load, config: Config) {
+    this.#load = load
+    this.#path = path
     this.#applied = config
   }
 
@@ -69,7 +69,7 @@ export class ConfigFile {
   async #reload(proxy: Running): Promise<Reloaded> {
     const path = this.#path
     const text = path === undefined ? undefined : await readRegularFile(path).catch(asError)
-    const loaded = loadSettings(this.#flags, text)
+    const loaded = this.#load(text)
     const mistakes = loaded.ok ? [] : loaded.errors.map(formatConfigError)
     const { conditions, log } = proxy
     try {
@@ -79,8 +79,7 @@ export class ConfigFile {
         this.#compared = this.#rejected = undefined
         conditions.clear('reloadFailed')
         conditions.clear('configChanged')
-        const [warning] = path === undefined ? [NO_FILE] : replacedRoutes(loaded.config)
-        return { mistakes, ...applied, ...(warning !== undefined && { warning }) }
+        return { mistakes, ...applied, ...(path === undefined && { warning: NO_FILE }) }
       }
     } catch (error) {
       if (!(error instanceof StartError)) throw error
@@ -114,7 +113,7 @@ export class ConfigFile {
   }
 
   #compareText(file: string, text: string, conditions: Conditions): void {
-    const loaded = loadSettings(this.#flags, text)
+    const loaded = this.#load(text)
     const content = loaded.ok ? loaded.config : loaded.errors.map(formatConfigError)
     const previous = this.#compared?.content
     this.#compared = { text, content }

@@ -2,7 +2,7 @@
 import { loadConfig, type Config, type Loaded } from '../config/config.ts'
 import { formatConfigError, MISSING, type ConfigError } from '../config/errors.ts'
 import { NO_LEADING_SLASH } from '../config/pattern.ts'
-import { fileOf, type Flags } from '../config/sources.ts'
+import { fileOf, type Flags, type Sources } from '../config/sources.ts'
 import type { Host } from './host.ts'
 import { isNpmStart, serveCommand } from './invocation.ts'
 
@@ -24,12 +24,11 @@ export interface SettingFlags extends Flags {
   readonly config?: string | undefined
 }
 
-/**
- * `text` is the content of the file, or the error from reading it, if the caller has read it
- * already.
- */
-export function loadSettings({ config, ...flags }: SettingFlags, text?: string | Error): Loaded {
-  return loadConfig({ file: config, text, env: process.env, flags })
+export function loadSettings(
+  { config, ...flags }: SettingFlags,
+  options: Pick<Sources, 'text' | 'ignoresListen'> = {},
+): Loaded {
+  return loadConfig({ file: config, env: process.env, flags, ...options })
 }
 
 /**
@@ -43,13 +42,13 @@ export function loadStoreSettings(
 ): Config | undefined {
   // These commands do not listen, so they need no real `advertise` address.
   const env = { FENCING_PROXY_ADVERTISE: '127.0.0.1:8080', ...process.env }
-  const flags = { data }
-  let loaded = loadConfig({ file: config, env, flags })
+  const sources = { file: config, env, ignoresListen: true }
+  let loaded = loadConfig({ ...sources, flags: { data } })
   if (!loaded.ok && loaded.errors.every(isNeeded)) {
     // These commands forward nothing, so placeholders can replace a missing upstream or routes.
     const lacksRoutes = loaded.errors.some(({ path }) => path === 'routes')
     const any = { upstream: 'http://127.0.0.1', scope: lacksRoutes ? ['/**'] : undefined }
-    loaded = loadConfig({ file: config, env, flags: { ...any, ...flags } })
+    loaded = loadConfig({ ...sources, flags: { ...any, data } })
   }
   if (loaded.ok) return loaded.config
   reportConfigErrors(host, loaded.errors, config)

@@ -15,16 +15,15 @@ export interface Sources extends FileOptions {
   readonly file?: string | undefined
   readonly env: Readonly<Record<string, string | undefined>>
   readonly flags: Flags
+  /** The process will not listen on `listen`: systemd has passed a socket, or it serves nothing. */
+  readonly ignoresListen?: boolean
 }
 
 export interface Flags {
   readonly upstream?: string | undefined
-  /** Path patterns. They replace all routes of the file. */
+  /** Path patterns. Each becomes a route. */
   readonly scope?: readonly string[] | undefined
-  /**
-   * The scope names that workers may declare. They become one route for all paths, which replaces
-   * the routes of the file.
-   */
+  /** The scope names that workers may declare. They become one route for all paths. */
   readonly declare?: readonly string[] | undefined
   readonly listen?: string | undefined
   readonly admin?: string | undefined
@@ -42,8 +41,6 @@ export interface RawSettings {
   readonly settings: unknown
   /** The source of the setting at `path`, or of its nearest ancestor. */
   from(path: readonly PropertyKey[]): string
-  /** The flag or variable that has replaced the routes of the file, if the file has routes. */
-  readonly routesReplacedBy: string | undefined
 }
 
 /**
@@ -70,7 +67,7 @@ export function variablesOf(schema: Schema): Variables {
 }
 
 /**
- * Like `gather`, but without its checks. Pure if `sources` contains the file's text. `unknown`
+ * Like `gather`, but without most checks. Pure if `sources` contains the file's text. `unknown`
  * lists the names of unknown variables.
  */
 export function merge(
@@ -86,8 +83,7 @@ export function merge(
     return { given: undefined, errors: [...file.errors, ...errors], unknown }
   }
   const settings = normalize(schema, file.settings ?? {})
-  const hasFileRoutes =
-    isMapping(settings) && Array.isArray(settings['routes']) && settings['routes'].length > 0
+  const hasFileRoutes = hasRoutes(settings)
   const origins = new Map<string, string>()
   const flags = fromFlags(sources.flags)
   // If the environment turns leases off and a flag turns them on, the file's lease settings still
@@ -109,8 +105,22 @@ export function merge(
     }
     return file.from(path)
   }
-  const routesReplacedBy = hasFileRoutes ? origins.get('routes') : undefined
-  return { given: { settings, from, routesReplacedBy }, errors, unknown }
+  const routesOrigin = origins.get('routes')
+  if (hasFileRoutes && routesOrigin !== undefined)
+    errors.push(routesTwice(file.from(['routes']), routesOrigin))
+  return { given: { settings, from }, errors, unknown }
+}
+
+/** Whether `routes` has any content, even an invalid one. */
+function hasRoutes(settings: unknown): boolean {
+  const routes = isMapping(settings) ? (settings['routes'] ?? []) : []
+  return !Array.isArray(routes) || routes.length > 0
+}
+
+/** A flag or variable cannot override the file's routes, because their waits would be lost. */
+function routesTwice(from: string, origin: string): ConfigError {
+  const allowed = `cannot be in the file together with ${origin}; remove one of the two. Keep the one with which the proxy has run, or follow "Changing scope names" in the manual`
+  return { path: 'routes', from, found: '', allowed }
 }
 
 /**
@@ -124,7 +134,7 @@ function mixedRoutes({ flags, env }: Sources): ConfigError[] {
   }
   const [paths, names] = [sourceOf('scope', SCOPE), sourceOf('declare', DECLARE)]
   if (paths === undefined || names === undefined) return []
-  const allowed = `${paths} and ${names} cannot be used together, because each replaces all routes; remove one of them, or write the routes in a file`
+  const allowed = `${paths} and ${names} cannot be used together, because each gives all routes; remove one of them, or write the routes in a file`
   return [{ path: 'routes', from: '', found: '', allowed }]
 }
 

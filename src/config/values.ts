@@ -81,13 +81,19 @@ export function size(atLeast: number, atMost: number, unit: 'KB' | 'MB') {
   return textValue(error, parse, formatSize, unit)
 }
 
-/** A `host:port` address. A port alone means that port on 127.0.0.1. */
+export const LOOPBACK = '127.0.0.1'
+
+/** A `host:port` address. A port alone means that port on loopback. */
 export const address = (error: string) =>
-  textValue(error, (text) => parseAddress(withHost(text, '127.0.0.1')), formatAddress)
+  textValue(error, (text) => parseAddress(withHost(text, LOOPBACK)), formatAddress)
 
 /** Adds `host` to a bare port. `:8080` means all addresses, as in Go programs. */
 function withHost(text: string, host: string): string {
-  return /^\d+$/.test(text) ? `${host}:${text}` : text.replace(/^\*?:(?=\d+$)/, '0.0.0.0:')
+  return isPortAlone(text) ? `${host}:${text}` : text.replace(/^\*?:(?=\d+$)/, '0.0.0.0:')
+}
+
+export function isPortAlone(text: string): boolean {
+  return /^\d+$/.test(text.trim())
 }
 
 /** An address, or an IP address alone (IPv6 without brackets), which has port 0. */
@@ -108,13 +114,13 @@ function parseAddress(text: string): Address | undefined {
   return looksLikeIPv4 && !isIPv4(name) ? undefined : { host: name, port }
 }
 
-/** An address or a Unix socket. A port alone means that port on all addresses. */
-export const addressOrSocket = (error: string) =>
+/** An address or a Unix socket. A port alone means that port on `defaultHost`. */
+export const addressOrSocket = (error: string, defaultHost: string) =>
   textValue<Address | SocketPath>(
     error,
     (text) => {
       const path = socketPathIn(text)
-      return path === undefined ? parseAddress(withHost(text, '0.0.0.0')) : { path }
+      return path === undefined ? parseAddress(withHost(text, defaultHost)) : { path }
     },
     formatAddress,
   )

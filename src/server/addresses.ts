@@ -9,10 +9,15 @@ import {
 } from '../http/net/sockets.ts'
 import { StartError } from './errors.ts'
 
-/** Sockets from systemd replace `listen` and `admin`. The one named `admin` is the admin port. */
+/** Of the sockets from systemd, the one named `admin` is the admin port. */
+export function isDataSocket({ name }: InheritedSocket): boolean {
+  return name !== 'admin'
+}
+
+/** Sockets from systemd replace `listen` and `admin`. */
 export function listenAddressesOf(config: Config, inherited: readonly InheritedSocket[]) {
-  const data = inherited.filter(({ name }) => name !== 'admin')
-  const [admin = config.admin, another] = inherited.filter(({ name }) => name === 'admin')
+  const data = inherited.filter(isDataSocket)
+  const [admin = config.admin, another] = inherited.filter((socket) => !isDataSocket(socket))
   if (another !== undefined) {
     throw new StartError('systemd passed several sockets with the name admin; keep one')
   }

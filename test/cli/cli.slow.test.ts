@@ -88,10 +88,11 @@ describe('check', () => {
   })
 
   test('prints what is in effect: flags over the environment over the file', () => {
+    const file = join(directory, 'no-routes.yaml')
+    writeFileSync(file, 'upstream: http://h\ndata: e\nfence: { settle: 1s }\n')
     const { config } = effective(
-      ['--config', 'config/full.yaml', '--scope', '/a/{x}', '--scope', '/b', '--data', 'd'],
+      ['--config', file, '--scope', '/a/{x}', '--scope', '/b', '--data', 'd'],
       { FENCING_PROXY_FENCE_SETTLE: '9s', FENCING_PROXY_SCOPE: '/c' },
-      /^fencing-proxy: --scope replaces the routes of the file.*\n$/,
     )
     assert.equal(config.fence.settleMs, 9_000)
     assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: true })
@@ -106,6 +107,7 @@ describe('check', () => {
 
   test('does not print a password, and says where to keep it instead', () => {
     const { status, stdout, stderr } = run(['check', '--config', 'config/minimal.yaml'], {
+      FENCING_PROXY_LISTEN: '0.0.0.0:8080',
       FENCING_PROXY_STORE_TYPE: 'postgres',
       FENCING_PROXY_STORE_URL: 'postgres://fence:secret@db1,db2/fence',
       FENCING_PROXY_FENCE_SETTLE: '30s',

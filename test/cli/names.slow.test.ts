@@ -1,8 +1,8 @@
 /** The commands, with scopes that have no leading slash. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startUpstream } from '../support/harness.ts'
-import { startProgram } from '../support/program.ts'
+import { startUpstream, until } from '../support/harness.ts'
+import { runProgram, startProgram } from '../support/program.ts'
 import { assertCommand, runJob, stop } from '../support/cli/operator.ts'
 
 test('the commands take names, and suggest one that was given with a slash', async (t) => {
@@ -24,11 +24,19 @@ test('the commands take names, and suggest one that was given with a slash', asy
   await assertCommand(proxy, 'reset backup-web2 5 --yes', 0, /backup-web2 is 5 now/)
 })
 
-test('the start, check and reload say that a flag or variable replaces the routes of the file', async (t) => {
+test("the start, check and reload refuse a flag or variable that would drop the file's routes", async (t) => {
+  const { url } = await startUpstream(t)
   const env = { FENCING_PROXY_DECLARE: 'nightly' }
-  const proxy = await startProgram(t, (await startUpstream(t)).url, { env })
-  const replaces = /FENCING_PROXY_DECLARE replaces the routes of the file/
-  await assertCommand(proxy, 'reload', 0, replaces)
-  assert.match(String(proxy.events('config_warning')[0]?.['msg']), replaces)
-  await assertCommand(proxy, 'check --scope /a', 0, /--scope replaces the routes of the file/)
+  const routes = [{ path: '/jobs/{job}/**', settle: '2m' }]
+  const refusal = /routes: cannot be in the file together with .* FENCING_PROXY_DECLARE; remove/
+
+  const refused = await runProgram(t, url, { env, settings: { routes } })
+  await until(() => refusal.test(refused.stderr), 'the refusal')
+  assert.equal((await refused.ended).code, 2)
+
+  const proxy = await startProgram(t, url, { env, settings: { routes: [] } })
+  await proxy.configure({ routes })
+  await assertCommand(proxy, 'reload', 1, refusal)
+  await assertCommand(proxy, 'check --scope /a', 2, /together with --scope; .*config\.json:1:/)
+  await assertCommand(proxy, 'check --declare a --observe', 2, /together with --declare; /)
 })

@@ -50,6 +50,17 @@ test('the second line claims no more than the settings fence', () => {
     assert.equal(linesOf(settings, flags)[1], expected)
 })
 
+test('a proxy on loopback says how to serve other machines, and how to limit them', () => {
+  const linesAt = (data: string) => linesOf({ routes: [JOBS] }, {}, { ...ADDRESSES, data })
+  for (const data of ['127.0.0.1:81', '[::1]:81'])
+    assert.match(
+      linesAt(data)[3] ?? '',
+      /^only this machine .* --listen 0\.0\.0\.0:81, .* clients /,
+    )
+  for (const data of ['0.0.0.0:81', '192.0.2.1:81', 'unix:/run/fence.sock'])
+    assert.equal(linesAt(data).length, 3)
+})
+
 test('the third line has a URL only if the web UI responds there', () => {
   const lineOf = (admin: string) => linesOf({ routes: [JOBS] }, {}, { ...ADDRESSES, admin })[2]
   for (const admin of ['0.0.0.0:9901', '[::]:9901'])

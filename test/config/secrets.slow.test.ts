@@ -92,7 +92,7 @@ async function setUp(t: TestContext) {
 /** What `check` prints, and what `serve` prints, logs and serves. */
 async function outputOf(t: TestContext, file: object | string, env = {}): Promise<string> {
   const text = typeof file === 'string' ? file : JSON.stringify(file)
-  const loaded = loadConfig({ file: 'fencing.yaml', text, env, flags: {} })
+  const loaded = loadConfig({ file: 'fencing.yaml', text, env, flags: { listen: '127.0.0.1:0' } })
   if (!loaded.ok) return loaded.errors.map(formatConfigError).join('\n')
   const { settings, config } = loaded
   return [yamlOf(settings), ...(await checkWarnings(config)), await served(t, config)].join('\n')

@@ -66,7 +66,7 @@ test('hundreds of routes can merge one anchor, and their own keys win', () => {
 
 describe('a value means the same as its plain form', () => {
   const forms = {
-    'listen: 8081': 'listen: 0.0.0.0:8081',
+    'listen: 8081': 'listen: 127.0.0.1:8081',
     'listen: :8081': 'listen: 0.0.0.0:8081',
     'admin: 9902': 'admin: 127.0.0.1:9902',
     'leases: true': 'leases: {}',
@@ -97,7 +97,7 @@ test('variables and flags take the same forms as the file', () => {
   assert.deepEqual(
     configOf(`${PLAIN}leases: false`, { env, flags: { listen: '81' } }),
     configOf(
-      `${PLAIN}leases: {}\nstore: {create: false}\nfence: {settle: 90s}\nlisten: 0.0.0.0:81`,
+      `${PLAIN}leases: {}\nstore: {create: false}\nfence: {settle: 90s}\nlisten: 127.0.0.1:81`,
     ),
   )
 })

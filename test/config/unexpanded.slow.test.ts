@@ -82,7 +82,7 @@ test('ordinary names pass, and so does a path that a flag overrides', () => {
 
 test('a prefix in etcd gets a warning', () => {
   const store = { type: 'etcd', endpoints: ['http://etcd:2379'], prefix: '/fencing/${APP}/' }
-  const { ok, messages } = load(inFile({ store, fence: { settle: '5s' } }))
+  const { ok, messages } = load(inFile({ store, listen: ':8080' }))
   assert.equal(ok, true)
   assert.match(messages.join(), /store.prefix has the unexpanded shell variable \$\{APP\}/)
 })

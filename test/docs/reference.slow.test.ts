@@ -44,8 +44,12 @@ test('the configuration reference lists every setting, and no others', () => {
 test('the configuration reference has the real defaults', () => {
   const effective = [
     { leases: {} },
-    { store: { type: 'postgres' }, fence: { settle: '30s' } },
-    { store: { type: 'etcd', endpoints: ['http://127.0.0.1:2379'] }, fence: { settle: '30s' } },
+    { listen: ':80', store: { type: 'postgres' }, fence: { settle: '30s' } },
+    {
+      listen: ':80',
+      store: { type: 'etcd', endpoints: ['http://127.0.0.1:2379'] },
+      fence: { settle: '30s' },
+    },
   ].map((settings) => {
     const loaded = load({ ...MINIMAL, ...settings })
     assert.ok(loaded.ok)

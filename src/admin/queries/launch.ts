@@ -32,7 +32,6 @@ export function describeLaunch({ serve, file, given }: Invocation, config: Confi
       ...given,
       patterns: routes.flatMap(({ path, declare }) => declare ?? path),
       routes: routes.map(({ path, declare }) => draft('wide', { path, declare }).route),
-      replacesFile: config.routesReplacedBy !== undefined,
     },
     run,
     tokenHeader: token.header,

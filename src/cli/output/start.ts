@@ -15,7 +15,13 @@ export function describeStart(config: Config, { data, admin }: Addresses): strin
     `listening for ${protocol} on ${data}, in front of ${formatUpstream(config)}`,
     describeFencing(config),
     describeWebUi(admin),
+    ...(isLoopbackHost(data) ? [describeOpening(data)] : []),
   ].map(sanitize)
+}
+
+function describeOpening(data: string): string {
+  const port = data.replace(/.*:/, '')
+  return `only this machine can connect. For other machines, pass --listen 0.0.0.0:${port}, and use the setting clients to limit who can own a scope`
 }
 
 function describeFencing({ routes, observe, unmatchedWrites }: Config): string {

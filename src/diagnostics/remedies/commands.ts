@@ -20,8 +20,7 @@ export function serveCommand(launch: Launch, routes: Patterns | undefined): stri
     shellWords([...serve, ...flags, ...(launch.observe ? ['--observe'] : [])])
   const flags = routes?.patterns.flatMap((pattern) => [routes.flag, pattern]) ?? []
   if (given?.variable === undefined) return line(flags)
-  // Unset the variable, because it would override the file, and cannot be combined with the other
-  // flag.
+  // Unset the variable, because it cannot be combined with a file's routes or the other flag.
   if (routes?.flag !== given.flag) return `unset ${given.variable}; ${line(flags)}`
   return `${given.variable}=${quoted(routes.patterns.join(','))} ${line([])}`
 }
@@ -87,39 +86,17 @@ export function adviseChange(change: RouteChange, launch: Launch | undefined): A
     return [{ what: `${lead} ${RESTART}. ${caution}`.trim(), why, command }]
   }
 
-  if (given?.replacesFile) return moveIntoFile(launch)
-
   const lines = combine(given?.routes ?? [], added).map((route) => `  - ${route}`)
   const serve = file === undefined ? [...launch.serve, '--config', NEW_FILE] : launch.serve
+  const restart = serveCommand({ ...launch, serve }, undefined)
   const save =
     file === undefined
       ? `save this as ${NEW_FILE} in the proxy's directory`
       : `put this in ${readable(file, 200)}, which has no routes yet`
   return [
     { what: `${lead} ${save}. ${caution}`.trim(), why, command: ['routes:', ...lines].join('\n') },
-    restartWithFile({ ...launch, serve }),
+    { what: `With that file, ${RESTART}.`, command: restart, isNextStep: true },
   ]
-}
-
-/**
- * If a flag or a variable replaces the file's routes, returns the steps that move its routes into
- * the file, so that both sets apply.
- */
-export function moveIntoFile(launch: Launch | undefined): Advice[] {
-  if (launch?.file === undefined || !launch.given?.replacesFile) return []
-  const { flag, variable = flag, routes } = launch.given
-  return [
-    {
-      what: `Move what ${variable} says into the file: add this at the end of routes in ${readable(launch.file, 200)}, and keep the others. They have no effect now, because ${variable} replaces them. If they name scopes differently, stale tokens can then pass: see "Changing scope names" in the manual. If one has the same path, merge the two.`,
-      command: routes.map((route) => `- ${route}`).join('\n'),
-    },
-    restartWithFile(launch),
-  ]
-}
-
-function restartWithFile(launch: Launch): Advice {
-  const command = serveCommand(launch, undefined)
-  return { what: `With that file, ${RESTART}.`, command, isNextStep: true }
 }
 
 /** The name of the configuration file, if the routes come from it. */

@@ -7,7 +7,7 @@ import { mayRejectHost } from '../../http/headers.ts'
 import type { Overview } from '../views.ts'
 import { command, listFirst, readable } from '../words.ts'
 import { IN_FULL_STATUS, inSequence, type Advice } from './advice.ts'
-import { fileWithRoutes, moveIntoFile, nameHeaders, runCommand, storeCommand } from './commands.ts'
+import { fileWithRoutes, nameHeaders, runCommand, storeCommand } from './commands.ts'
 import type { Case, Step } from '../../base/explanation.ts'
 import { keepStopped, STOP_PROXIES } from '../../base/stop-advice.ts'
 
@@ -86,17 +86,14 @@ const NEW_GENERATION =
 const CHECK_SPELLING = 'Check the spelling first, because each name is a lock of its own.'
 
 const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
-  missing: (facts) => [
-    ...inSequence([
+  missing: (facts) =>
+    inSequence([
       sendToken(facts),
       {
         what: 'If a client only reads, or never changes data that a lock protects, point it at the API directly instead.',
         why: 'With a lock, it would have to wait while a job runs. If it cannot reach the API, see "Writers that need no fence" in the manual.',
       },
     ]),
-    // The file's routes may be meant for these requests, but a flag may be replacing them.
-    ...moveIntoFile(facts.launch),
-  ],
   malformed: ({ who }) => [
     {
       what: `${ifStill(who, 'send')} a malformed token, make the job send its lock's token unchanged, in one header.`,

@@ -134,7 +134,7 @@ function offerDeclare(
   // Writes that pass today must not be refused before their senders have tokens.
   const observe = launch.observe || !isEnforcing
 
-  // The flag would replace all routes of the file, even those for readers.
+  // The flag cannot be combined with the routes of a file.
   if (fileWithRoutes(launch) !== undefined) {
     const mode = observe && !launch.observe ? ', mode: observe' : ''
     const route = `{ path: '/**', declare: ['${LOCK}']${mode} }`

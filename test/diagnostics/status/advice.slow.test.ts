@@ -94,17 +94,6 @@ test('after a search with a token, the route for another search still fences tok
   assert.match(await status(it), /requests that have a token stay fenced/)
 })
 
-test('if a flag replaces the routes of the file, status says so, and keeps them', async (t) => {
-  const it = await stage(t, { routes: [READER] }, { declare: NAMES })
-  for (const line of ['POST /graphql', 'POST /runs/search']) {
-    assert.equal((await send(it, line, 'reader')).status, 428)
-    const text = await status(it)
-    assert.match(text, /at the end of routes in \/etc\/fencing.yaml.*--declare replaces them/)
-    assert.match(text, /declare: \['maintenance', .*\n.*\n.* serve --config \/etc\/fencing.yaml\n/)
-    assert.doesNotMatch(text, /routes:/)
-  }
-})
-
 test('a file with routes gets its names in the file, and keeps those that it has', async (t) => {
   const it = await stage(t, { routes: [READER] }, { observe: true })
   await send(it, 'POST /models/create', 'job')

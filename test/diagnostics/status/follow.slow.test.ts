@@ -36,10 +36,7 @@ const STARTS: Record<string, [start: string, file?: string]> = {
     'export FENCING_PROXY_CONFIG=own.yaml; serve',
     `unmatchedWrites: pass\nroutes:\n  - { path: '${JOBS}', mode: observe }\n`,
   ],
-  '--declare beside a file with routes': [
-    'serve --config own.yaml --declare nightly --observe',
-    'routes:\n  - { path: /runs/search, methods: [POST], mode: pass }\n',
-  ],
+  '--declare beside a file': ['serve --config own.yaml --declare nightly --observe', 'log: warn\n'],
 }
 
 const WITH_ID = [

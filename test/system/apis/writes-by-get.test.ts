@@ -75,7 +75,12 @@ test('the recipe for writes by GET, on Tomcat', { skip }, async (t) => {
   await t.test(
     'without a GET route, a stale GET is refused, but a GET needs no token',
     async (t) => {
-      const { port } = await serve(t, tomcat, BY_PATH, '--declare deploy')
+      const { port } = await serve(
+        t,
+        tomcat,
+        BY_PATH.replace(/^routes:[^]*/m, ''),
+        '--declare deploy',
+      )
       const upload = { method: 'PUT', token: 42, body: EMPTY_WAR }
       await send(port, '/manager/text/deploy?path=/shop', upload)
       assert.equal(await isDeployed(), true)

@@ -84,6 +84,7 @@ os.execv(sys.argv[1], sys.argv[1:])
       `fencing-proxy: listening for HTTP on 127.0.0.1:${program.port}, in front of ${upstream.url}`,
       'fencing-proxy: fencing writes to /jobs/{job}/**',
       `fencing-proxy: the web UI is at http://127.0.0.1:${program.adminPort}`,
+      `fencing-proxy: only this machine can connect. For other machines, pass --listen 0.0.0.0:${program.port}, and use the setting clients to limit who can own a scope`,
       '',
     ])
     assert.equal((await request(program.adminPort, { path: '/overview' })).status, 200)

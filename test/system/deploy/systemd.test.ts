@@ -80,6 +80,7 @@ async function startWithSockets(t: TestContext, sockets: string, more: object = 
       .map((line) => JSON.parse(line) as Record<string, unknown>)
       .filter(({ event }) => event === name)
   return {
+    folder,
     upstream,
     events,
     stderr: () => stderr,
@@ -189,6 +190,16 @@ describe('sockets from systemd', { skip: lacking(['/usr/bin/python3'], 'python3'
     assert.equal((await download).body, 'done')
     await program.hasStarted(2)
     assert.equal(program.events('stopped')[0]?.['clean'], true)
+  })
+
+  test('need no listen with a shared store, at the start or in a reload', async (t) => {
+    const store = { type: 'postgres', url: 'postgres://127.0.0.1:1/none' }
+    const program = await startWithSockets(t, 'http=0', { store, listen: undefined })
+    await program.hasStarted(1)
+    await promisify(execFile)(process.execPath, [CLI, 'reload', '--data', program.folder])
+
+    const adminOnly = await startWithSockets(t, 'admin=0', { store, listen: undefined })
+    await until(() => /listen: must be given/.test(adminOnly.stderr()), 'the refusal', 60_000)
   })
 
   test('that take no connections are refused with an explanation', async (t) => {

@@ -63,7 +63,10 @@ test("the tutorial's commands print what it shows", { skip }, async (t) => {
   const page = read('docs/start/tutorial.md')
     .replace(/\b(9000|8080|9901)\b/g, (port) => String(ports[port]))
     .replace('ROOT=~/fencing-proxy', `ROOT='${process.cwd()}'`)
-  const shell = await startShell(t, { FENCING_PROXY_ADMIN: `127.0.0.1:${admin}` })
+  const shell = await startShell(t, {
+    FENCING_PROXY_LISTEN: String(proxy),
+    FENCING_PROXY_ADMIN: `127.0.0.1:${admin}`,
+  })
 
   async function run(command: string, shown: readonly string[]): Promise<void> {
     shell.type(`${command}\n`)

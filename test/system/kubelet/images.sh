@@ -15,6 +15,9 @@ sqlite=$project/node_modules/better-sqlite3
 # Prints the arguments of the Dockerfile's last instruction of this name.
 instruction() { sed -n "s/^$1 //p" "$project/Dockerfile" | tail -1; }
 
+# Prints the variables of the Dockerfile's last stage that have an instruction to themselves, as items of a JSON list.
+variables() { tac "$project/Dockerfile" | sed -n '/^FROM /q; s/^ENV \(\S*\)$/"\1"/p' | paste -sd,; }
+
 node_version=$(sed -n 's/^ARG NODE_VERSION=//p' "$project/Dockerfile")
 runtime=$cache/node-$node_version-sqlite-$(jq -r .version "$sqlite/package.json")
 addon=$runtime/sqlite/build/Release/better_sqlite3.node
@@ -85,7 +88,7 @@ path='"PATH=/usr/local/bin:/usr/sbin:/usr/bin"'
   image "fencing-proxy:$(jq -r .version "$project/package.json")" "
     Entrypoint: $(instruction ENTRYPOINT), Cmd: $(instruction CMD), User: \"$(instruction USER)\",
     WorkingDir: \"$(instruction WORKDIR)\", Volumes: {($(instruction VOLUME)[]): {}},
-    Env: [$path, \"NODE_ENV=production\", \"SQLITE_TMPDIR=$(instruction WORKDIR)\", \"$(instruction ENV)\"]
+    Env: [$path, \"NODE_ENV=production\", \"SQLITE_TMPDIR=$(instruction WORKDIR)\", $(variables)]
   " proxy.tar
 } | jq -s . >manifest.json
 tar -cf images.tar ./*.json {pause,proxy,api}.tar
