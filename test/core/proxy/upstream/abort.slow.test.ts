@@ -21,6 +21,7 @@ import {
   head,
   listenOn,
   startUpstream,
+  SHORT_TIMEOUT,
   startProxy,
   startRawUpstream,
   temporaryFolder,
@@ -74,7 +75,11 @@ function watched() {
 describe('a write that is aborted', () => {
   test('after it was fully sent: 502 unknown at once, and newer owners wait until it has settled', async (t) => {
     const { state, start } = watched()
-    const { upstream, proxy, begun } = await holding(t, {}, start)
+    const { upstream, proxy, begun } = await holding(
+      t,
+      { fence: { takeoverTimeoutMs: 60_000 } },
+      start,
+    )
     const old = write(proxy.port, 41)
     await until(() => begun.length === 1 && upstream.seen[0]?.complete === true)
     const endedAt = performance.now()
@@ -171,7 +176,7 @@ describe('a write of a proxy that no longer knows whether it is in order', () =>
   test('ends with the chunk that was sent last: 502 unknown, settles', async (t) => {
     const { state, start } = watched()
     const upstream = await startUpstream(t)
-    const proxy = await start(t, upstream.url, STREAMING)
+    const proxy = await start(t, upstream.url, { ...STREAMING, ...SHORT_TIMEOUT })
     const client = await connect(t, proxy.port)
     client.send(head(41, LARGE) + 'only this')
     await until(() => upstream.seen[0]?.body === 'only this')

@@ -7,6 +7,7 @@ import {
   head,
   request,
   startUpstream,
+  SHORT_TIMEOUT,
   startProxy,
   STREAMING,
   startRawUpstream,
@@ -158,7 +159,7 @@ export const endings: Record<string, ExchangeCase> = {
           socket.write('HTTP/1.1 413 Content Too Large\r\nContent-Length: 8\r\n\r\ntoo much'),
         ),
       )
-      const proxy = await start(t, url, STREAMING)
+      const proxy = await start(t, url, { ...STREAMING, ...SHORT_TIMEOUT })
       const client = await connect(t, proxy.port)
       const sentAt = performance.now()
       client.send(head(41, 'Content-Length: 1000000') + 'x'.repeat(1000))
@@ -181,7 +182,11 @@ export const endings: Record<string, ExchangeCase> = {
     start,
   ) => {
     const upstream = await startUpstream(t)
-    const proxy = await start(t, upstream.url, { ...STREAMING, clientTimeoutMs: 200 })
+    const proxy = await start(t, upstream.url, {
+      ...STREAMING,
+      ...SHORT_TIMEOUT,
+      clientTimeoutMs: 200,
+    })
     const client = await connect(t, proxy.port)
     client.send(head(41, LARGE) + 'only this')
     const endedAt = performance.now() + 200
@@ -236,10 +241,13 @@ export const endings: Record<string, ExchangeCase> = {
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total'), 0)
   },
 
-  'a response that drips has responseTimeout in all once a newer owner waits': async (t, start) => {
+  'a response that drips is overdue responseTimeout after a newer owner has come': async (
+    t,
+    start,
+  ) => {
     const upstream = await startUpstream(t, ({ headers, res }) => {
       if (headers['fencing-token'] !== '41') return void res.end('done')
-      const drip = setInterval(() => res.write('.'), 20)
+      const drip = setInterval(() => res.writableEnded || res.write('.'), 20)
       res.on('close', () => clearInterval(drip))
     })
     // Longer than a busy machine can delay a drip.
@@ -249,9 +257,12 @@ export const endings: Record<string, ExchangeCase> = {
     client.send(head(41, 'Content-Length: 0'))
     await until(() => client.received.includes('\r\n.\r\n'))
     const started = performance.now()
-    assert.equal((await write(proxy.port, 42)).status, 200)
-    assert.ok(performance.now() - started >= responseTimeoutMs + SETTLE_MS)
+    const newer = write(proxy.port, 42)
     await until(() => client.closed)
+    assert.ok(performance.now() - started >= responseTimeoutMs)
+    assert.equal(upstream.seen.length, 1, 'the newer write has not begun')
+    upstream.seen[0]?.res.end()
+    assert.equal((await newer).status, 200)
     assert.equal(await proxy.metric('fencing_unknown_outcomes_total', { reason: 'timeout' }), 1)
   },
 

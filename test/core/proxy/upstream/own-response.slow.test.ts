@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import type { Socket } from 'node:net'
 import { test } from 'node:test'
 import { drop } from '../../../../src/http/net/drop.ts'
-import { ROUTE, startProxy, startRawUpstream, write } from '../../../support/harness.ts'
+import { ROUTE, startProxy, startRawUpstream, until, write } from '../../../support/harness.ts'
+import { inFlight } from './exchange-cases.ts'
 import { through } from './transports.ts'
 
 /** No client ever gets a response that is not for its own request, and no request is sent twice. */
@@ -49,7 +50,7 @@ for (const transport of ['TCP', 'TLS'] as const) {
     )
     assert.equal(new Set(seen).size, seen.length, 'none was sent twice')
     assert.ok(responded.length > (CLIENTS * WRITES) / 3, `${responded.length} were served`)
-    assert.equal(await proxy.metric('fencing_in_flight'), 0)
+    await until(inFlight(proxy, 0))
   })
 }
 
@@ -71,7 +72,7 @@ function misbehave(socket: Socket, body: string, turn: number, spoilt: Set<Socke
       setImmediate(() => drop(socket))
       break
     case 6:
-      // By then the proxy has given up. But after a process pause it still accepts the response.
+      // By then the write is overdue. But after a process pause the client still gets the response.
       spoilt.add(socket)
       setTimeout(() => {
         spoilt.delete(socket)

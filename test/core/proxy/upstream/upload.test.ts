@@ -60,7 +60,9 @@ async function beginUpload(t: TestContext, overrides: Overrides = {}) {
 }
 
 test('a response that ends during the upload reaches the client, and the write settles', async (t) => {
-  const { proxy, client, seen, exchange } = await beginUpload(t, { fence: { settleMs: 1_000 } })
+  const { proxy, client, seen, exchange } = await beginUpload(t, {
+    fence: { settleMs: 1_000, takeoverTimeoutMs: 60_000 },
+  })
   const respondedAt = performance.now()
   seen.res.end('early')
   assert.deepEqual(await factsOf(exchange), ['part', 200, 'upstream'])

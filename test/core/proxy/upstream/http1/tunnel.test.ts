@@ -16,6 +16,7 @@ import {
   listenOn,
   request,
   startUpstream,
+  SHORT_TIMEOUT,
   startProxy,
   startRawUpstream,
   until,
@@ -194,7 +195,10 @@ describe('a WebSocket', () => {
 
   for (const [how, close] of Object.entries(CLOSES)) {
     test(`with a message settles if ${how}`, async (t) => {
-      const { upstream, proxy, inFlight, open } = await setUp(t, { fence: { settleMs: 1_000 } })
+      const { upstream, proxy, inFlight, open } = await setUp(t, {
+        ...SHORT_TIMEOUT,
+        fence: { settleMs: 1_000 },
+      })
       const opened = await open(41)
       await echoes(opened, 'mine')
       const closedAt = performance.now()
@@ -216,7 +220,7 @@ describe('a WebSocket', () => {
   })
 
   test('is closed at both ends when a newer owner comes, whose write begins only after it has settled', async (t) => {
-    const { upstream, proxy, open } = await setUp(t)
+    const { upstream, proxy, open } = await setUp(t, SHORT_TIMEOUT)
     const opened = await open(41)
     await echoes(opened, 'mine')
     const [peer] = upstream.peers
@@ -233,7 +237,7 @@ describe('a WebSocket', () => {
   })
 
   test('of a newer owner waits for older writes itself', async (t) => {
-    const { upstream, open } = await setUp(t)
+    const { upstream, open } = await setUp(t, SHORT_TIMEOUT)
     await open(41)
     const since = performance.now()
     const newer = await open(42)
