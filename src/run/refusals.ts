@@ -9,8 +9,7 @@ import { repeatFlag } from './settings.ts'
 
 export const CHECK_URL = "Check that --url is the proxy's data port, and not the API."
 
-export const WAIT_LONGER =
-  "To wait longer, set --takeover-timeout to the proxy's fence.takeoverTimeout."
+export const WAIT_LONGER = 'To wait longer, raise --takeover-timeout.'
 
 /** Leaves out the query, which can hold credentials. */
 export function describeRequest({ method = '', url = '' }: http.IncomingMessage): string {

@@ -17,7 +17,7 @@ export type Blockage =
  */
 export function blockageOf(
   barrier: Barrier,
-  { scope, token }: Write,
+  { scope, token }: Pick<Write, 'scope' | 'token'>,
   elsewhereMs: number,
   now: number,
 ): Blockage | undefined {

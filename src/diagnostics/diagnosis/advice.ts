@@ -3,7 +3,7 @@
  * as a route's mode or an API that is down: a scope's history cannot tell whether that still holds.
  */
 import { groupBy } from '../../base/lists.ts'
-import { WHOLE_BODY_TIMEOUTS } from '../../base/settle.ts'
+import { adviseOnSettle } from '../../base/settle-advice.ts'
 import { nothing, type Advice } from '../remedies/advice.ts'
 import type { Overview } from '../views.ts'
 import { HOUR, command, duration, readable, timeLeft } from '../words.ts'
@@ -76,7 +76,7 @@ const NO_RESTART: Advice = {
   why: 'That does not shorten the wait, and interrupts all other writes.',
 }
 
-const OVERDUE: Advice[] = [
+const STUCK: Advice[] = [
   {
     what: 'Check the log of each replica.',
     why: 'The proxy should have ended this wait. A failing store or a blocked process can prevent that.',
@@ -88,7 +88,7 @@ const OVERDUE: Advice[] = [
 ]
 
 function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advice[] {
-  if (blocker.is !== 'other scope' && waitOf(situation) === 'stuck') return OVERDUE
+  if (blocker.is !== 'other scope' && waitOf(situation) === 'stuck') return STUCK
   switch (blocker.is) {
     case 'writes':
       return onOpenWrites(situation, first, blocker)
@@ -124,14 +124,14 @@ function onOpenWrites(
     unblockedBy === undefined
       ? { what: 'Wait.', why: `${who} continues as soon as the old write has ended.` }
       : {
-          what: `Wait ${timeLeft(unblockedBy - settleMs, now)}.`,
-          why: `If the API stays silent, the proxy then gives up on the old write, and lets ${who} continue ${duration(settleMs)} later. The API may still apply the old write after that. While the API keeps reading its body, the wait can last up to ${duration(WHOLE_BODY_TIMEOUTS * settings.responseTimeoutMs)}.`,
+          what: `Wait for up to ${timeLeft(unblockedBy - settleMs, now)}.`,
+          why: `If the API stays silent, the proxy then gives up on the old write, and lets ${who} continue ${duration(settleMs)} later. The API may still apply the old write after that.`,
         }
   return [
     wait,
     {
       what: 'Or restart the API, if it hangs.',
-      why: `That ends the old write, and ${who} continues once it has settled. Unless you have set settle, that saves only a few seconds.`,
+      why: `That ends the old write, and ${who} continues once it has settled.`,
     },
     NO_RESTART,
   ]
@@ -140,12 +140,23 @@ function onOpenWrites(
 function onSettling(
   situation: Situation,
   { who, queues }: Waiting,
-  { unblockedBy }: Behind<'settling'>,
+  { unblockedBy, cause }: Behind<'settling'>,
 ): Advice[] {
   const then = `Then ${who} ${queues ? 'writes' : 'can try again'}.`
-  const why = `After an unknown outcome, messages on a WebSocket, or a status such as 202, 502 or 504, the API gets time to finish. ${then}`
-  if (waitOf(situation) === 'soon') return [nothing(why)]
-  return [{ what: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }, NO_RESTART]
+  const why = `After ${describeCause(cause)}, the API gets time to finish. ${then}`
+  const remedy =
+    cause?.is === 'status' && cause.status < 400 && !cause.isSettleConfigured
+      ? [{ what: `To shorten later waits, ${adviseOnSettle(cause.status)}.` }]
+      : []
+  if (waitOf(situation) === 'soon') return [nothing(why), ...remedy]
+  return [{ what: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }, ...remedy, NO_RESTART]
+}
+
+function describeCause(cause: Behind<'settling'>['cause']): string {
+  if (cause?.is === 'status') return `a ${cause.status}`
+  if (cause?.is === 'overdue') return 'the proxy has closed the connection of an overdue write'
+  if (cause?.is === 'unknown') return 'an unknown outcome, or messages on a WebSocket'
+  return 'an unknown outcome, messages on a WebSocket, or a status such as 202 or 504'
 }
 
 function onLease(situation: Situation, { who }: Waiting, blocker: Behind<'lease'>): Advice[] {

@@ -1,4 +1,5 @@
 import { groupBy } from '../../base/lists.ts'
+import type { SettleCause } from '../../base/settle-cause.ts'
 import type { LeaseView, Overview, ScopeView, Settings, WriteView } from '../views.ts'
 import type { HistoryEntry } from '../history/history.ts'
 import { MINUTE, readable } from '../words.ts'
@@ -75,7 +76,12 @@ export type Blocker =
    * The upstream may still apply an older write. It has no `token` if an earlier run or a silent
    * replica sent it.
    */
-  | { readonly is: 'settling'; readonly token: string | undefined; readonly unblockedBy: number }
+  | {
+      readonly is: 'settling'
+      readonly token: string | undefined
+      readonly cause: SettleCause | undefined
+      readonly unblockedBy: number
+    }
   /** Older writes may be in flight at another replica, or from before a restart. */
   | { readonly is: 'unseen'; readonly unblockedBy: undefined }
   /** The waiting writes have several scopes, and `scope` is not free yet. */
@@ -241,9 +247,14 @@ function openWritesOf(view: ScopeView, settings: Settings, now: number): Blocker
 function settlingOf(view: ScopeView, now: number): Behind<'settling'> | undefined {
   const { settling, mark, settlingElsewhereUntil: until } = view
   const older = settling.filter(({ token }) => isOlder(token, mark))
-  const elsewhere = until === undefined ? [] : [{ token: undefined, until }]
+  const elsewhere = until === undefined ? [] : [{ token: undefined, cause: undefined, until }]
   return [...older, ...elsewhere]
-    .map(({ token, until }) => ({ is: 'settling' as const, token, unblockedBy: Date.parse(until) }))
+    .map(({ token, cause, until }) => ({
+      is: 'settling' as const,
+      token,
+      cause,
+      unblockedBy: Date.parse(until),
+    }))
     .filter(({ unblockedBy }) => unblockedBy > now)
     .toSorted((a, b) => b.unblockedBy - a.unblockedBy)[0]
 }

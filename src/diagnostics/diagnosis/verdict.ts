@@ -3,6 +3,7 @@ import { nameRequest } from '../findings/wording.ts'
 import type { ScopeView } from '../views.ts'
 import { ago, counted, duration, readable, strong, timeLeft, type RichText } from '../words.ts'
 import { resetOf, type HighMark } from './high-mark.ts'
+import { describeOverdue } from './overdue.ts'
 import { senderOf, wasResumed } from './owners.ts'
 import {
   ownerName,
@@ -12,7 +13,7 @@ import {
   type Situation,
   type Waiting,
 } from './situation.ts'
-import { LONG, unansweredMs, unansweredSince, waitOf } from './urgency.ts'
+import { hasOverdue, LONG, unansweredMs, unansweredSince, waitOf } from './urgency.ts'
 
 /** `mark 42, raised 31 s ago by 10.0.0.1` */
 export function describeMark(view: ScopeView, now: number): string {
@@ -26,7 +27,9 @@ export function describeMark(view: ScopeView, now: number): string {
 
 /** Says briefly who owns a scope, and whether it is blocked. */
 export function verdictOf(situation: Situation): RichText {
-  const sentences = [...presentState(situation), ...gaps(situation.view)]
+  const { view, now } = situation
+  const overdue = describeOverdue(view.writes, now).map((sentence) => [sentence])
+  const sentences = [...presentState(situation), ...overdue, ...gaps(view)]
   return sentences.flatMap((sentence, i) => (i === 0 ? sentence : [' ', ...sentence]))
 }
 
@@ -35,14 +38,14 @@ function presentState(situation: Situation): RichText[] {
   const [first] = waiting
   const wrongMark = highMark === undefined ? [] : [tooHigh(highMark)]
   if (first !== undefined && blocker !== undefined) {
-    const overdue = waitOf(situation) === 'stuck' ? [OVERDUE] : []
-    return [blocked(situation, first, blocker), ...overdue, ...wrongMark]
+    const stuck = waitOf(situation) === 'stuck' ? [STUCK] : []
+    return [blocked(situation, first, blocker), ...stuck, ...wrongMark]
   }
   const headline = highMark === undefined ? [ownership(situation)] : wrongMark
   return [...headline, ...slowWrite(situation), ...pendingSettle(situation)]
 }
 
-const OVERDUE: RichText = [waits('That is longer than the settings allow'), '.']
+const STUCK: RichText = [waits('That is longer than the settings allow'), '.']
 
 export function gaps({ trouble }: Pick<ScopeView, 'trouble'>): RichText[] {
   return trouble === undefined ? [] : [[`This may be incomplete: ${readable(trouble, 2_000)}.`]]
@@ -59,7 +62,7 @@ function tooHigh({ count, first, last, isObserved }: HighMark): RichText {
 /** Mentions a slow write that blocks nobody. */
 function slowWrite({ view, now }: Situation): RichText[] {
   const silentMs = unansweredMs(view.writes, now)
-  if (silentMs <= LONG) return []
+  if (silentMs <= LONG || hasOverdue(view.writes)) return []
   const noResponse = waits(`has had no response for ${duration(silentMs)}`)
   return [['One write ', noResponse, ', but nobody has to wait for that.']]
 }
@@ -91,7 +94,9 @@ function blocked(situation: Situation, first: Waiting, blocker: Blocker): RichTe
     case 'writes': {
       const who = first.owns ? [name, ' owns it, but'] : [strong(first.who)]
       const which = `${blocker.writes.length === 1 ? 'It' : 'The first'} is ${nameRequest(blocker.writes[0])}.`
-      return [...who, ' has to wait: ', ...behindWrites(situation, blocker), '. ', which]
+      const fact = [...who, ' has to wait: ', ...behindWrites(situation, blocker), '.']
+      // An overdue write is named in a sentence of its own.
+      return hasOverdue(blocker.writes) ? fact : [...fact, ' ', which]
     }
     case 'settling':
       return behindSettle(situation, first, blocker)

@@ -80,18 +80,19 @@ export function* judgeTimes(evidence: Recorded): Iterable<Finding> {
   }
 }
 
-/** One finding for each route: its last timeout, or else its slowest write. */
+/** One finding for each route: the slowest of its writes that have timed out or taken too long. */
 function* judgeDurations(evidence: Recorded): Iterable<TimeLimit> {
   const { responseTimeoutMs: limitMs } = evidence.config.upstream
-  const timeouts = withLimits(evidence, ({ timeout }) => (timeout === undefined ? [] : [timeout]))
-    .filter((write) => write.limitMs >= limitMs)
-    .toSorted((a, b) => b.at - a.at)
+  const timeouts = withLimits(evidence, ({ timeout }) =>
+    timeout === undefined ? [] : [timeout],
+  ).filter((write) => write.limitMs >= limitMs)
   // A write does not time out while the API sends a byte now and then.
-  const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue])
-    .filter(({ durationMs }) => durationMs > limitMs)
-    .toSorted((a, b) => b.durationMs - a.durationMs)
-  for (const [write] of groupBy([...timeouts, ...slow], ({ route }) => route)) {
-    const { route, example, at, durationMs } = write
+  const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue]).filter(
+    ({ durationMs }) => durationMs > limitMs,
+  )
+  const newestFirst = [...timeouts, ...slow].toSorted((a, b) => b.at - a.at)
+  for (const writes of groupBy(newestFirst, ({ route }) => route)) {
+    const { route, example, at, durationMs } = maxBy(writes, (write) => write.durationMs)
     yield {
       kind: 'response_timeout',
       severity: 'action',

@@ -1,6 +1,7 @@
 /** Findings about individual scopes that need attention. `show` explains each scope. */
 import { capitalized } from '../../../base/text.ts'
 import { wasLetThrough } from '../../diagnosis/entries.ts'
+import { describeOverdue } from '../../diagnosis/overdue.ts'
 import { situationOf } from '../../diagnosis/situation.ts'
 import { urgencyOf, type Urgency } from '../../diagnosis/urgency.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
@@ -31,6 +32,7 @@ export function* judgeScopes(evidence: Evidence): Iterable<Finding> {
 export function describeScopes(
   { kind, scopes, isCut }: ScopesAffected,
   overview: Overview,
+  now: number,
 ): Described {
   const [scope = ''] = scopes
   const isOne = scopes.length === 1 && !isCut
@@ -40,6 +42,8 @@ export function describeScopes(
     3,
   )
   const advice = [{ what: `Look at ${readable(scope)}.`, command: command('show', scope) }]
+  const writes = overview.busy.flatMap((view) => (scopes.includes(view.scope) ? view.writes : []))
+  const overdue = describeOverdue(writes, now)
   switch (kind) {
     case 'scopes_stuck':
       return {
@@ -47,16 +51,18 @@ export function describeScopes(
         text: `New owners have waited for longer than the settings allow in ${where}.`,
         advice,
       }
-    case 'scopes_waiting':
+    case 'scopes_waiting': {
+      const who =
+        scopes.length === 1
+          ? `The new owner of ${where} is waiting for the previous one.`
+          : `The new owners of ${where} are waiting for the previous ones.`
       return {
         title: `New owners are blocked in ${count}.`,
-        text:
-          scopes.length === 1
-            ? `The new owner of ${where} is waiting for the previous one.`
-            : `The new owners of ${where} are waiting for the previous ones.`,
+        text: [who, ...overdue].join(' '),
         detail: 'The settings allow that, and it ends by itself.',
         advice,
       }
+    }
     case 'mark_too_high':
       return {
         title: scopes.length === 1 ? 'A mark seems too high.' : 'Several marks seem too high.',
@@ -76,8 +82,8 @@ export function describeScopes(
     case 'no_response_yet':
       return {
         title: `Writes in ${count} have no response yet.`,
-        text: `The API has been silent for over 30 s in ${where}.`,
-        detail: 'Nobody has to wait for that.',
+        text: [`The API has been silent for a long time in ${where}.`, ...overdue].join(' '),
+        detail: 'Nobody waits for that yet.',
         advice,
       }
     default:
