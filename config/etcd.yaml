@@ -34,9 +34,3 @@ store:
 
   # A replica that cannot reach the store for this long refuses writes until it can.
   sessionTtl: 5s
-
-fence:
-  # Set this above the longest time that any write can take, including its queue. It is also the wait after a
-  # crash or a failure. With 60s, a dead replica blocks new owners for about 65s, and each 202 for 60s, so
-  # clients and load balancers must wait longer. See docs/deploy/replicas.md#choosing-settle-for-replicas.
-  settle: 60s

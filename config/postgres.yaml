@@ -37,9 +37,3 @@ store:
 
   # Accepts a server that reports fsync = off. Only for services that are durable by other means.
   assumeDurable: false
-
-fence:
-  # Set this above the longest time that any write can take, including its queue. It is also the wait after a
-  # crash or a failure. With 60s, a dead replica blocks new owners for about 65s, and each 202 for 60s, so
-  # clients and load balancers must wait longer. See docs/deploy/replicas.md#choosing-settle-for-replicas.
-  settle: 60s

@@ -20,6 +20,11 @@ import {
 } from '../support/harness.ts'
 import { SCOPE, startFakeProxy, startFence } from './wrapper.ts'
 
+const WITHOUT_SETTLE = {
+  upstream: { responseTimeoutMs: 60_000 },
+  fence: { isSettleConfigured: false, takeoverTimeoutMs: 2_000 },
+}
+
 /** Begins the claim of a run with the token 41. */
 function claim(url: string, flags: Partial<RunFlags> = {}, env: NodeJS.ProcessEnv = {}) {
   const usual = { url, scope: [SCOPE], token: ['41'], grace: '5s', tokenHeader: 'Fencing-Token' }
@@ -120,6 +125,21 @@ describe('a claim', { concurrency: true }, () => {
     await done
     assert.match(said.join('\n'), /^waiting for \/jobs\/17\. .*\bwrite.*$/)
     assert.doesNotMatch(said.join(), /forwarded|Try again/)
+  })
+
+  test('says which setting ends the wait, once the older write has got a 202', async (t) => {
+    const upstream = await startUpstream(t, () => undefined)
+    const { port } = await startProxy(t, upstream.url, WITHOUT_SETTLE)
+    const older = write(port, 40)
+    await until(() => upstream.seen.length > 0)
+    const { done, said, interrupted } = claim(`http://127.0.0.1:${port}`)
+    await until(() => said.length > 0)
+    upstream.seen[0]?.res.writeHead(202).end()
+    await older
+    await until(() => said.length > 1)
+    assert.match(said[1] ?? '', /responded 202\. .* set settle .* 0s if every 202 is final/)
+    interrupted.abort(new Error('interrupted'))
+    await assert.rejects(done, /interrupted/)
   })
 
   test('is 69 if an older write outlasts --takeover-timeout', async (t) => {

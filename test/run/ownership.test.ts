@@ -107,6 +107,24 @@ describe('the ownership of a run', { concurrency: true }, () => {
     })
   })
 
+  test('says which setting ends the wait after a 202, while it waits and when it is refused', async (t) => {
+    const { said, ownWith } = await start(t)
+    const upstream = await startUpstream(t, ({ res }) => void res.writeHead(202).end())
+    const { port } = await startProxy(t, upstream.url, {
+      leases: {},
+      upstream: { responseTimeoutMs: 60_000 },
+      fence: { isSettleConfigured: false, takeoverTimeoutMs: 5_000 },
+    })
+    const { lease, token } = await leased(port, { scope: SCOPE, ttl: '1h' })
+    await write(port, token, { path: SCOPE })
+    await release(port, lease)
+    await assert.rejects(ownWith({ url: `http://127.0.0.1:${port}` }), {
+      exitCode: 69,
+      message: /responded 202\. .* 0s if every 202 is final\. .* With run, use --wait\.$/,
+    })
+    assert.match(said.join('\n'), /^waiting for .* responded 202\. .* 0s if every 202 is final\.$/)
+  })
+
   test('does not name --takeover-timeout if the proxy goes away during that wait', async (t) => {
     const { said, ownWith } = await start(t)
     const relay = await startSettling(t)

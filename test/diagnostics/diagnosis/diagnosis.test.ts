@@ -50,8 +50,8 @@ describe('a write that gets no response', () => {
 
   it('ends by itself, or with the API, but not with the proxy', () => {
     assert.deepEqual(advice(BLOCKED), [
-      'Wait 3 min 40 s, until 03:16 UTC. If the API stays silent, the proxy then gives up on the old write, and lets worker-c continue 5 s later. The API may still apply the old write after that. While the API keeps reading its body, the wait can last up to 1 h 40 min.',
-      'Or restart the API, if it hangs. That ends the old write, and worker-c continues once it has settled. Unless you have set settle, that saves only a few seconds.',
+      'Wait for up to 3 min 40 s, until 03:16 UTC. If the API stays silent, the proxy then gives up on the old write, and lets worker-c continue 5 s later. The API may still apply the old write after that.',
+      'Or restart the API, if it hangs. That ends the old write, and worker-c continues once it has settled.',
       'Do not restart this proxy. That does not shorten the wait, and interrupts all other writes.',
     ])
   })
@@ -160,7 +160,7 @@ describe('an unknown outcome', () => {
       'worker-q has to wait for up to 2 s: a write of worker-p may still take effect.',
     )
     assert.deepEqual(advice(SETTLING), [
-      'Nothing. After an unknown outcome, messages on a WebSocket, or a status such as 202, 502 or 504, the API gets time to finish. Then worker-q writes.',
+      'Nothing. After an unknown outcome, messages on a WebSocket, or a status such as 202 or 504, the API gets time to finish. Then worker-q writes.',
     ])
   })
 })

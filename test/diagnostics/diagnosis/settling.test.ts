@@ -30,7 +30,7 @@ test('a settle of a minute continues automatically, and a much longer one is a w
 
 test('the diagnosis explains how a write with a response can still be settling', () => {
   assert.match(verdictOf(AFTER_504), /45 s: a write of worker-p may still take effect\./)
-  assert.match(diagnosisOf(AFTER_504, SETTINGS, NOW).advice[0]?.why ?? '', /202, 502 or 504/)
+  assert.match(diagnosisOf(AFTER_504, SETTINGS, NOW).advice[0]?.why ?? '', /202 or 504/)
 })
 
 test('a settling write is shown before any newer owner waits for it', () => {

@@ -148,7 +148,7 @@ describe('the first thing to read', () => {
     }
     assert.deepEqual(lines({ ...CALM, recent: [], busy: [slow] }), [
       'Writes in one scope have no response yet.',
-      'The API has been silent for over 30 s in "/jobs/17".',
+      'The API has been silent for a long time in "/jobs/17".',
       'No response yet',
       '  /jobs/17: mark 42, raised 4 min 34 s ago by worker-b',
     ])

@@ -156,8 +156,8 @@ test('of several replicas, each route has its last timeout, its slowest write an
   }
   const findings = one.conclude(other.recorder.read())
   assert.deepEqual(factsOf(findings, 'response_timeout', 'route', 'at', 'durationMs'), [
-    ['/files/{f}', iso(one.now), 60_001],
     [JOBS, iso(one.now - 1), 60_001],
+    ['/files/{f}', iso(one.now), 60_001],
     ['/users/{u}', iso(one.now - 4), 63_000],
   ])
   assert.deepEqual(factsOf(findings, 'settle_not_configured', 'route', 'at'), [

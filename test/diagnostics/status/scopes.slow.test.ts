@@ -25,6 +25,33 @@ test('a change of owner under a long settle is a warning', async (t) => {
   assert.equal(code, 0)
 })
 
+test('show names the setting that ends the wait after a 202, unless it is set', async (t) => {
+  for (const settle of ['auto', '1m']) {
+    const it = await stage(t, { fence: { settle, takeoverTimeout: '50ms' } })
+    await it.send('PUT /jobs/17/status202', 41)
+    assert.equal((await it.send('PUT /jobs/17/state', 42)).status, 503)
+    const { text } = await it.run('show /jobs/17')
+    assert.match(text, /After a 202, the API gets time to finish/)
+    assert.equal(text.includes('To shorten later waits, set settle'), settle === 'auto', text)
+  }
+})
+
+test('status names an overdue write and the latest end of its wait, whether or not anyone waits', async (t) => {
+  const it = await stage(t, {
+    upstream: { responseTimeout: '3s' },
+    fence: { takeoverTimeout: '50ms' },
+  })
+  const overdue = /PUT \/jobs\/17\/hang has outlasted responseTimeout.* at most another \d+ s/
+  const says = async (command: string) => overdue.test((await it.run(command)).text)
+  assert.equal((await it.send('PUT /jobs/17/hang', 41)).status, 504)
+  await until(() => says('status'))
+  assert.equal((await it.send('PUT /jobs/17/state', 42)).status, 503)
+  assert.match((await it.run('status')).text, /New owners are blocked in one scope/)
+  assert.deepEqual([await says('status'), await says('show /jobs/17')], [true, true])
+  it.api.seen[0]?.res.end()
+  await until(async () => !(await says('status')))
+})
+
 test('only a write to which the API owes a response has no response yet', async (t) => {
   const api = await startUpstream(t, ({ url, res }) => url.endsWith('/stream') && res.write('x'))
   const sockets: Socket[] = []

@@ -90,9 +90,9 @@ function* judgeDurations(evidence: Recorded): Iterable<TimeLimit> {
   const slow = withLimits(evidence, ({ slowest, overdue }) => [...slowest, ...overdue]).filter(
     ({ durationMs }) => durationMs > limitMs,
   )
-  const newestFirst = [...timeouts, ...slow].toSorted((a, b) => b.at - a.at)
-  for (const writes of groupBy(newestFirst, ({ route }) => route)) {
-    const { route, example, at, durationMs } = maxBy(writes, (write) => write.durationMs)
+  for (const writes of groupBy([...timeouts, ...slow], ({ route }) => route)) {
+    const newestFirst = writes.sort((a, b) => b.at - a.at)
+    const { route, example, at, durationMs } = maxBy(newestFirst, (write) => write.durationMs)
     yield {
       kind: 'response_timeout',
       severity: 'action',
@@ -157,7 +157,7 @@ export function describeTimeLimit(
   const took = duration(Math.max(durationMs, limitMs), 'exact')
   return {
     title: 'A write has outlasted responseTimeout.',
-    text: `${write} took at least ${took}, ${ago(at, now)}, but responseTimeout is ${formatDuration(limitMs)}.`,
+    text: `${write} was still open after responseTimeout (${formatDuration(limitMs)}), ${ago(at, now)}. It took ${took} or more.`,
     detail:
       "After a crash or a broken connection, such a write can land after a newer owner's. This finding ends when the limit is higher, or 26 hours after the last such write.",
     advice: inSequence([
