@@ -165,7 +165,7 @@ test('a scope shows what is in flight, what waits, and until when it settles', a
 
   await write(proxy.port, 42, { path: '/jobs/17/reset' })
   const left = Date.parse(String((await shown())['settlingUntil'])) - Date.now()
-  assert.ok(left > 10_000 && left <= 20_000, `${left} ms`)
+  assert.ok(left > 15_000 && left <= 25_000, `${left} ms`)
 })
 
 const NAMES = [

@@ -28,7 +28,7 @@ function run(t: TestContext, program: string[]) {
 async function inTurn(t: TestContext, url: string) {
   const port = await freePort()
   const folder = await temporaryFolder(t)
-  const settings = { listen: `127.0.0.1:${port}`, leases: {}, fence: { settle: '100ms' } }
+  const settings = { listen: `127.0.0.1:${port}`, leases: {} }
   const start = () => startProgram(t, url, { folder, settings })
   return { client: new FencingClient(`http://127.0.0.1:${port}`), start }
 }

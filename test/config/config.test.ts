@@ -58,9 +58,8 @@ describe('settle', () => {
   test('after a crash, the longest of any fenced route counts', () => {
     const afterCrash = (...routes: object[]) => crashSettleMs(configOf(withRoutes(...routes)))
     assert.equal(afterCrash({}), 60_000)
-    assert.equal(afterCrash({}, { settle: '2s' }), 60_000)
-    assert.equal(afterCrash({}, { settle: '2m' }), 120_000)
-    assert.equal(afterCrash({ mode: 'pass' }, { settle: '2s' }), 2_000)
+    assert.equal(afterCrash({}, { settle: '2s' }), 62_000)
+    assert.equal(afterCrash({}, { settle: '2m' }), 180_000)
   })
 
   test('the default takeoverTimeout outlasts every wait, and a shorter one gets a warning', () => {
@@ -77,7 +76,6 @@ describe('settle', () => {
     const sidecar = { FENCING_SIDECAR: 'true' }
     const shared = {
       store: { type: 'etcd', endpoints: ['http://127.0.0.1:2379'] },
-      fence: { settle: '1s' },
       advertise: '127.0.0.1:8080',
     }
     assert.match(warningsOf({ leases: {} }).join(), /^shutdownDelay is 5s.* lose their leases/)
@@ -151,7 +149,7 @@ describe('defaults', () => {
         takeoverTimeoutMs: 130_000,
         settleMs: 5_000,
         isSettleConfigured: false,
-        settleAfter: [202, 502, 504],
+        settleAfter: [],
         bufferBytes: 1e9,
         maxWaiting: 1024,
       },
@@ -203,7 +201,7 @@ describe('precedence', () => {
       takeoverTimeoutMs: 127_000,
       settleMs: 2_000,
       isSettleConfigured: true,
-      settleAfter: [202, 502, 504],
+      settleAfter: [],
       bufferBytes: 1e9,
       maxWaiting: 5,
     })
@@ -559,9 +557,8 @@ routes:
 })
 
 describe('a store that replicas share', () => {
-  const SETTLE = { fence: { settle: '40s' } }
-  const POSTGRES = { ...NEEDED, ...SETTLE, store: { type: 'postgres' } }
-  const ETCD = { ...NEEDED, ...SETTLE, store: { type: 'etcd', endpoints: ['https://a:1'] } }
+  const POSTGRES = { ...NEEDED, store: { type: 'postgres' } }
+  const ETCD = { ...NEEDED, store: { type: 'etcd', endpoints: ['https://a:1'] } }
   const postgres = (settings: object) =>
     load({ ...POSTGRES, store: { ...POSTGRES.store, ...settings } })
   const etcd = (settings: object) => load({ ...ETCD, store: { ...ETCD.store, ...settings } })
@@ -613,7 +610,7 @@ describe('a store that replicas share', () => {
   })
 
   test('that the environment names is not mixed with the one of the file', () => {
-    const routes = { ...NEEDED, ...SETTLE }
+    const routes = NEEDED
     const storeOf = (store: object, env: NodeJS.ProcessEnv) => {
       return configOf(load({ ...routes, store }, { env })).store
     }
@@ -641,7 +638,7 @@ describe('a store that replicas share', () => {
 
   test('has no keys of another type, and each is told where it belongs', () => {
     const told = (store: object) =>
-      errorsOf(load({ ...NEEDED, ...SETTLE, store }))
+      errorsOf(load({ ...NEEDED, store }))
         .map(({ path, allowed }) => `${path}: ${allowed}`)
         .join('\n')
     assert.match(
@@ -733,26 +730,20 @@ describe('a store that replicas share', () => {
     }
   })
 
-  test('needs fence.settle, which is reported together with every other error', () => {
+  test('needs no fence.settle, and its errors are reported together with all others', () => {
     const store = { type: 'postgres', schema: 'pg_x' }
     const paths = errorsOf(load({ ...NEEDED, store, fence: { maxWaiting: -1 }, listen: null })).map(
       ({ path }) => path,
     )
-    assert.deepEqual(paths.sort(), ['fence.maxWaiting', 'fence.settle', 'listen', 'store.schema'])
-    const error = errorOf(load({ ...NEEDED, store: { type: 'postgres' } }))
-    assert.match(
-      formatConfigError(error),
-      /^fence\.settle: .*longest time that any write can take.* \(missing\)$/,
-    )
-    errorOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: 'soon' } }))
-    configOf(load({ ...NEEDED, store: { type: 'postgres' }, fence: { settle: '0s' } }))
+    assert.deepEqual(paths.sort(), ['fence.maxWaiting', 'listen', 'store.schema'])
+    configOf(load({ ...NEEDED, store: { type: 'postgres' } }))
   })
 
   test('a newer owner waits by default until a replica that died is given up', () => {
     const timeout = (settle: string, others = {}) =>
       configOf(load({ ...ETCD, fence: { settle, ...others } })).fence.takeoverTimeoutMs
-    assert.equal(timeout('5s'), 135_000)
-    assert.equal(timeout('40s'), 170_000)
+    assert.equal(timeout('5s'), 195_000)
+    assert.equal(timeout('40s'), 230_000)
     assert.equal(timeout('40s', { takeoverTimeout: '1s' }), 1_000)
     assert.equal(timeout('596h'), MAX_DURATION_MS)
   })
@@ -794,8 +785,8 @@ describe('a store that replicas share', () => {
     assert.equal(wrong(etcd({ secret: '/s' })), 'store.endpoints')
     assert.equal(wrong(postgres({ secret: '/s', url: 'postgres://a' })), 'store.url')
     assert.equal(wrong(postgres({ secret: '/s', passwordFile: '/p' })), 'store.passwordFile')
-    assert.equal(wrong(load({ ...NEEDED, ...SETTLE, store: { type: 'etcd' } })), 'store.endpoints')
-    configOf(load({ ...NEEDED, ...SETTLE, store: { type: 'etcd', secret: '/s' } }))
+    assert.equal(wrong(load({ ...NEEDED, store: { type: 'etcd' } })), 'store.endpoints')
+    configOf(load({ ...NEEDED, store: { type: 'etcd', secret: '/s' } }))
     assert.equal(wrong(etcd({ sessionTtl: '1s' })), 'store.sessionTtl')
   })
 })

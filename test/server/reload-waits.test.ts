@@ -5,7 +5,7 @@ import type { Config, Route } from '../../src/config/config.ts'
 import { namingOf } from '../../src/core/routing/naming.ts'
 import type { SessionInfo } from '../../src/core/store/metadata.ts'
 import { acquire, leased, release } from '../support/lease/asks.ts'
-import { gate, ROUTE, until, write, type TestProxy } from '../support/harness.ts'
+import { gate, ROUTE, until, write, type Overrides, type TestProxy } from '../support/harness.ts'
 import { replicasOf } from '../support/replicas.ts'
 import { beforeCommits } from '../support/store.ts'
 import {
@@ -21,11 +21,16 @@ import {
 const RENAMED = { ...ROUTE, scope: '/job/{job}' }
 const USERS = { ...ROUTE, path: '/users/{user}/**', scope: '/users/{user}' }
 
-type Changes = Partial<Omit<Config, 'fence'>> & { fence?: Partial<Config['fence']> }
+type Changes = Partial<Omit<Config, 'fence' | 'upstream'>> & Pick<Overrides, 'fence' | 'upstream'>
 
 /** The changes are relative to the settings of the start. */
 const reload = ({ running, config }: TestProxy, changes: Changes) =>
-  running.reload({ ...config, ...changes, fence: { ...config.fence, ...changes.fence } })
+  running.reload({
+    ...config,
+    ...changes,
+    fence: { ...config.fence, ...changes.fence },
+    upstream: { ...config.upstream, ...changes.upstream },
+  })
 
 const IMPATIENT = { fence: { takeoverTimeoutMs: 50 } }
 
@@ -126,7 +131,7 @@ describe('a reload that changes the settle time', () => {
   const LONGER: Record<string, Changes> = {
     'fence.settle': { fence: { settleMs: HOUR_MS } },
     "one route's settle": { routes: [USERS, { ...ROUTE, settle: HOUR_MS }] },
-    'responseTimeout, without a configured settle': { fence: { isSettleConfigured: false } },
+    responseTimeout: { upstream: { responseTimeoutMs: 69 * MINUTE_MS } },
   }
   for (const [name, changes] of Object.entries(LONGER)) {
     test(`leaves a longer time for the start after a crash: ${name}`, async (t) => {
@@ -136,7 +141,7 @@ describe('a reload that changes the settle time', () => {
       await reload(proxy, changes)
       await hold(proxy, 41)
       await crash(proxy)
-      assert.deepEqual(inheritedWaits(await startNext({ routes })), ['unclean_start: 60 min'])
+      assert.deepEqual(inheritedWaits(await startNext({ routes })), ['unclean_start: 70 min'])
     })
   }
 
@@ -170,7 +175,7 @@ describe('a reload that changes the settle time', () => {
       await older.status
       assert.equal(await resultOf(proxy, 42), 'busy')
       await crash(proxy)
-      assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 60 min'])
+      assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 70 min'])
     })
   }
 })

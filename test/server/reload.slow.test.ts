@@ -24,7 +24,7 @@ import {
   type Upstream,
 } from '../support/harness.ts'
 import { startHoldingUpstream } from '../support/holding.ts'
-import { startProgram } from '../support/program.ts'
+import { SHORT_WAITS, startProgram } from '../support/program.ts'
 import { CLI } from '../support/built.ts'
 
 /** SIGHUP, as an operator uses it: the program reads its configuration again while it works. */
@@ -170,7 +170,7 @@ describe('times count from the reload on', { concurrency: 2 }, () => {
     assert.equal((await write(port, 1, { path: '/jobs/2/reset' })).status, 502)
     const { body } = await request(adminPort, { path: '/scopes/jobs/2' })
     const { settlingUntil } = JSON.parse(body) as { settlingUntil: string }
-    assert.ok(Date.parse(settlingUntil) - Date.now() > 20_000, settlingUntil)
+    assert.ok(Date.parse(settlingUntil) - Date.now() > 70_000, settlingUntil)
   })
 
   test('the limits of leases', async (t) => {
@@ -377,17 +377,18 @@ test('after kill -9 right behind a reload, the next start knows the names and `s
   const upstream = await startUpstream(t)
   const folder = await temporaryFolder(t)
   const routes = [{ path: '/jobs/{job}/**', scope: '/{job}' }]
-  const short = { settle: '20ms' }
-  const first = await startProgram(t, upstream.url, { folder, settings: { fence: short } })
+  const first = await startProgram(t, upstream.url, { folder, settings: SHORT_WAITS })
   assert.equal((await write(first.port, 41)).status, 200)
-  await first.reload({ routes, fence: { settle: '3s' } })
+  await first.reload({ routes, fence: { settle: '1h' } })
   // It is admitted only when the store has the new names.
   assert.equal((await write(first.port, 41)).status, 200)
   await first.kill()
 
-  const second = await startProgram(t, upstream.url, { folder, settings: { routes, fence: short } })
-  const since = performance.now()
+  const second = await startProgram(t, upstream.url, {
+    folder,
+    settings: { ...SHORT_WAITS, routes, fence: { settle: '0s', takeoverTimeout: '0s' } },
+  })
   assert.equal((await write(second.port, 41)).status, 200, 'its names are those of the last run')
-  assert.equal((await write(second.port, 42)).status, 200)
-  assert.ok(performance.now() - since > 1_000, 'the newer owner waits for the `settle` of that run')
+  assert.equal((await write(second.port, 42)).headers['fencing-result'], 'busy')
+  assert.ok((await second.scopes()).settlingMs > 3_000_000, 'it has the `settle` of that run')
 })

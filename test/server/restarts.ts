@@ -4,6 +4,7 @@ import type { TestContext } from 'node:test'
 import type { Builders } from '../../src/server/builders.ts'
 import {
   request,
+  SHORT_TIMEOUT,
   startProxy,
   temporaryFolder,
   until,
@@ -37,14 +38,16 @@ export async function startApi(t: TestContext) {
   return { api, hold }
 }
 
-/** Unless a test says otherwise, writes settle for an hour, and nothing times out. */
+/**
+ * Unless a test says otherwise, nothing times out. A 202 settles for 60 minutes, and a crash for 70.
+ */
 export async function startRestarts(t: TestContext) {
   const { api, hold } = await startApi(t)
   const folder = await temporaryFolder(t)
   function start(overrides: Overrides = {}, builders: Partial<Builders> = {}) {
     const settings = {
       shutdownTimeoutMs: HOUR_MS,
-      upstream: { responseTimeoutMs: HOUR_MS },
+      upstream: { responseTimeoutMs: 10 * MINUTE_MS },
       ...overrides,
       fence: { settleMs: HOUR_MS, takeoverTimeoutMs: HOUR_MS, ...overrides.fence },
     }
@@ -52,7 +55,7 @@ export async function startRestarts(t: TestContext) {
   }
   /** Starts a proxy that waits only for what the store tells it, and refuses a write that has to wait. */
   const startNext = (overrides: Overrides = {}) =>
-    start({ ...overrides, fence: { settleMs: 0, takeoverTimeoutMs: 50 } })
+    start({ ...overrides, ...SHORT_TIMEOUT, fence: { settleMs: 0, takeoverTimeoutMs: 50 } })
   return { api, hold, start, startNext }
 }
 

@@ -289,7 +289,7 @@ describe('stop', { concurrency: 2 }, () => {
 
   test('what settles is waited for, and then the stop is clean', async (t) => {
     const upstream = await startUpstream(t, ({ req }) => req.socket.resetAndDestroy())
-    const settings = { fence: { settle: '700ms' } }
+    const settings = { upstream: { responseTimeout: '700ms' }, fence: { settle: '0s' } }
     const program = await startProgram(t, upstream.url, { settings })
     const sentAt = performance.now()
     assert.equal((await write(program.port, 41)).headers['fencing-result'], 'unknown')
@@ -454,10 +454,12 @@ process.on('SIGUSR2', () => { ServerResponse.prototype.writeHead = () => { throw
     const code = encodeURIComponent(`process.on('SIGUSR2', () => {
       const original = setTimeout
       globalThis.setTimeout = (call, ms, ...args) => original(call, ms < 1000 ? ms : 3600000, ...args)
+      const now = performance.now.bind(performance)
+      performance.now = () => now() + 60000
       throw new Error('boom')
     })`)
     const env = { NODE_OPTIONS: `--import=data:text/javascript,${code}` }
-    // An aborted write blocks nobody: only the halt does.
+    // The clock skips responseTimeout, so an aborted write blocks nobody: only the halt does.
     const settings = { fence: { settle: '0s' } }
     const program = await startProgram(t, upstream.url, { env, settings })
     // Nobody reads the log, and a long line for each takeover makes it longer than a pipe holds.

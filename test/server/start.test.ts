@@ -104,7 +104,7 @@ test('a start that fails closes its ports, and leaves the wait for a crash to th
   await assert.rejects(start({ listen: at(api.port), admin: at(adminPort) }), StartError)
   await assert.rejects(request(adminPort, {}), REFUSED)
   const next = await startNext()
-  assert.deepEqual(inheritedWaits(next), ['unclean_start: 60 min'])
+  assert.deepEqual(inheritedWaits(next), ['unclean_start: 70 min'])
   assert.equal(await resultOf(next, 42), 'busy')
 })
 

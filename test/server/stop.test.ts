@@ -84,7 +84,7 @@ for (const [name, mode] of Object.entries({
       assert.equal(proxy.close(), stopped)
       assert.equal((await stopped).clean, false)
       await until(() => seen.broken, 'the write is aborted', 5_000)
-      assert.deepEqual(inheritedWaits(await startNext(mode)), ['unclean_start: 60 min'])
+      assert.deepEqual(inheritedWaits(await startNext(mode)), ['unclean_start: 70 min'])
     })
   })
 }
@@ -144,7 +144,7 @@ describe('a stop', () => {
     const proxy = await start(AT_ONCE, { forwarder })
     const { seen } = await hold(proxy, 41)
     assert.equal((await proxy.close().finally(() => seen.res.end())).clean, false)
-    assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 60 min'])
+    assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 70 min'])
   })
 
   test('aborts a write from before a reload, and leaves its longer settle time', async (t) => {
@@ -155,7 +155,7 @@ describe('a stop', () => {
     assert.equal((await proxy.close()).clean, false)
     await until(() => seen.broken, 'the write is aborted', 5_000)
     const next = await startNext()
-    assert.deepEqual(inheritedWaits(next), ['unclean_start: 60 min'])
+    assert.deepEqual(inheritedWaits(next), ['unclean_start: 70 min'])
     assert.equal(await resultOf(next, 42), 'busy')
   })
 
@@ -168,7 +168,7 @@ describe('a stop', () => {
     await write(proxy.port, 41, QUEUED)
     const why = 'the stop could not be recorded: the disk is full'
     assert.deepEqual(await proxy.close(), { clean: false, why })
-    assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 60 min'])
+    assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 70 min'])
   })
 
   test('says that it waits for a disk that hangs, and is clean if the disk recovers', async (t) => {
@@ -236,7 +236,7 @@ describe('a halt', () => {
     const stopped = proxy.close()
     proxy.running.halt()
     assert.equal((await stopped).clean, false)
-    assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 60 min'])
+    assert.deepEqual(inheritedWaits(await startNext()), ['unclean_start: 70 min'])
   })
 })
 

@@ -12,7 +12,7 @@ import {
 } from '../support/harness.ts'
 import { startHoldingUpstream } from '../support/holding.ts'
 import { pause } from '../support/pause.ts'
-import { startProgram, type Started } from '../support/program.ts'
+import { SHORT_WAIT_MS, SHORT_WAITS, startProgram, type Started } from '../support/program.ts'
 
 /**
  * A killed process may leave writes in flight that the next one does not know of. These tests measure
@@ -22,7 +22,6 @@ import { startProgram, type Started } from '../support/program.ts'
 /** Does not pass during a test. */
 const HOUR_MS = 3_600_000
 const LONG_MS = 4_000
-const SHORT_MS = 1_000
 
 interface Begun {
   readonly token: string
@@ -39,8 +38,9 @@ async function outlivingUpstream(t: TestContext) {
   const upstream = await startHoldingUpstream(t, { onHead })
   const { held } = upstream
   const folder = await temporaryFolder(t)
-  const start = (settleMs = SHORT_MS) => {
-    const settings = { fence: { settle: `${settleMs}ms` } }
+  /** After a crash, newer owners wait for `waitMs`. */
+  const start = (waitMs = SHORT_WAIT_MS) => {
+    const settings = { ...SHORT_WAITS, upstream: { responseTimeout: `${waitMs}ms` } }
     return startProgram(t, upstream.url, { folder, settings })
   }
   return { held, begun, start }
@@ -86,7 +86,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
     await before.ended
     begun.length = 0
 
-    const first = await start()
+    const first = await start(HOUR_MS)
     const lost = assert.rejects(write(first.port, 41, held(17)))
     await write(first.port, 41, at(18))
     await until(() => begun.length === 2)
@@ -104,7 +104,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
 
   test('a takeover of a scope that was in use waits until all has settled', async (t) => {
     const { begun, start } = await outlivingUpstream(t)
-    const first = await start()
+    const first = await start(LONG_MS)
     const lost = assert.rejects(write(first.port, 41, held(17)))
     await until(() => begun.length === 1)
     // This scope has nothing in flight, but it is in use shortly before the crash.
@@ -120,7 +120,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
 
   test('a token that was waiting behind an older write is kept from passing at once, although it is the mark', async (t) => {
     const { begun, start } = await outlivingUpstream(t)
-    const first = await start()
+    const first = await start(HOUR_MS / 2)
     const lost = [assert.rejects(write(first.port, 41, held(17)))]
     await until(() => begun.length === 1)
     lost.push(assert.rejects(write(first.port, 42, at(17))))
@@ -139,7 +139,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
     await second.kill()
     await waiting
 
-    const third = await start(SHORT_MS)
+    const third = await start()
     const stillWaiting = assert.rejects(write(third.port, 42, at(17)))
     await until(async () => (await readMetric(third.adminPort, 'fencing_waiting')) === 1)
     const { settlingMs } = await third.scopes()
@@ -193,7 +193,7 @@ describe('after kill -9', { concurrency: 2 }, () => {
 
     const third = await start()
     assert.equal((await write(third.port, 42, at(17))).status, 200)
-    assert.ok((begun[1]?.at ?? 0) - killedAt >= SHORT_MS)
+    assert.ok((begun[1]?.at ?? 0) - killedAt >= SHORT_WAIT_MS)
     third.child.kill('SIGTERM')
     await third.ended
 
@@ -209,8 +209,7 @@ test('every mark that a response named is there after kill -9 in the middle of t
   const SCOPES = 20
   const upstream = await startUpstream(t)
   const folder = await temporaryFolder(t)
-  const start = () =>
-    startProgram(t, upstream.url, { folder, settings: { fence: { settle: '0ms' } } })
+  const start = () => startProgram(t, upstream.url, { folder, settings: SHORT_WAITS })
   const acknowledged = new Map<number, bigint>()
   let token = 0n
   for (let round = 0; round < 4; round++) {
@@ -252,7 +251,7 @@ function countSent({ sockets }: Agent): number {
 
 test('a process that is paused in the middle of traffic admits nothing meanwhile, and goes on in order', async (t) => {
   const { begun, held: responses, start } = await outlivingUpstream(t)
-  const program = await start()
+  const program = await start(HOUR_MS)
   const old = write(program.port, 41, held(17))
   await until(() => begun.length === 1)
   await pause(program.child)

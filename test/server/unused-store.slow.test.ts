@@ -8,7 +8,7 @@ import { promisify } from 'node:util'
 import { stop } from '../support/cli/operator.ts'
 import { CLI } from '../support/built.ts'
 import { startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
-import { startProgram } from '../support/program.ts'
+import { SHORT_WAITS, startProgram } from '../support/program.ts'
 
 /** A volume that is the working directory of the proxy and of its commands. */
 async function volume(t: TestContext) {
@@ -19,7 +19,7 @@ async function volume(t: TestContext) {
       startProgram(t, url, {
         folder,
         command: ['env', '-C', folder, process.execPath, CLI],
-        settings: { store: {}, data, fence: { settle: '5s' } },
+        settings: { ...SHORT_WAITS, store: {}, data },
       }),
     async run(...args: string[]) {
       const line = [CLI, ...args, '--config', 'config.json']

@@ -11,6 +11,7 @@ import {
   problem,
   request,
   ROUTE,
+  SHORT_TIMEOUT,
   startProxy,
   startUpstream,
   until,
@@ -160,7 +161,7 @@ test('a takeover in one scope aborts the upload, which then settles in all', asy
 })
 
 test('a takeover in any scope of a WebSocket closes it', async (t) => {
-  const { port, upstream } = await start(t, { fence: { settleMs: 1 } })
+  const { port, upstream } = await start(t, { ...SHORT_TIMEOUT, fence: { settleMs: 1 } })
   const upgrade = ['Connection: Upgrade', 'Upgrade: websocket']
   upstream.server.on('upgrade', (_, socket) => {
     socket

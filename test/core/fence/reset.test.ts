@@ -3,14 +3,15 @@ import { test } from 'node:test'
 import { reset } from '../../../src/stores/reset.ts'
 import { StoreError } from '../../../src/core/store/store.ts'
 import { token } from '../../support/stores/session.ts'
-import { startUpstream, until, write } from '../../support/harness.ts'
+import { SHORT_TIMEOUT, startUpstream, until, write } from '../../support/harness.ts'
 import { replicasOf } from '../../support/replicas.ts'
 
 test('a replica that was cut off during a reset forgets the wrong mark', async (t) => {
   const api = await startUpstream(t)
   const { store, join } = replicasOf(t, api.url, {
     store: { type: 'postgres', schema: 'fencing', sessionTtlMs: 2_000 },
-    fence: { settleMs: 100 },
+    ...SHORT_TIMEOUT,
+    fence: { settleMs: 0 },
   })
   let isCutOff = false
   const proxy = await join({}, () => {

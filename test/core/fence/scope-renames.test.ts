@@ -14,6 +14,7 @@ import {
   head,
   problem,
   request,
+  SHORT_TIMEOUT,
   startUpstream,
   startProxy,
   until,
@@ -103,7 +104,7 @@ describe('a write under a new name waits until the older one, under its old name
   })
 
   test('has settled, if its client disconnected in the middle of it', async (t) => {
-    const { rename, port, begun, waiting } = await start(t)
+    const { rename, port, begun, waiting } = await start(t, SHORT_TIMEOUT)
     const client = await connect(t, port)
     client.send(head(41, 'Incremental: ?1', 'Content-Length: 100000') + 'x'.repeat(30_000))
     await until(() => begun.length === 1)
@@ -118,7 +119,7 @@ describe('a write under a new name waits until the older one, under its old name
   })
 
   test('has settled, if the upstream reset the connection before the reload', async (t) => {
-    const { hold, rename, port, begun, held } = await start(t)
+    const { hold, rename, port, begun, held } = await start(t, SHORT_TIMEOUT)
     const old = await hold(41)
     const resetAt = performance.now()
     held[0]?.destroy()
@@ -139,7 +140,7 @@ describe('a write under a new name waits until the older one, under its old name
     const [newer, { status }] = await Promise.all([write(port, 42), old.response])
     assert.deepEqual([newer.status, status], [200, 504])
     const [, second] = begun
-    assert.ok(second !== undefined && second.at - sentAt >= 300 + SETTLE_MS)
+    assert.ok(second !== undefined && second.at - sentAt >= 10 * 300 + SETTLE_MS)
   })
 
   test('has had its turn at the barrier, and has ended', async (t) => {
@@ -179,7 +180,10 @@ describe('a write under a new name waits until the older one, under its old name
   })
 
   test('was aborted after takeoverTimeout, because its body does not end', async (t) => {
-    const { rename, port, begun } = await start(t, { fence: { takeoverTimeoutMs: 500 } })
+    const { rename, port, begun } = await start(t, {
+      ...SHORT_TIMEOUT,
+      fence: { takeoverTimeoutMs: 500 },
+    })
     const client = await connect(t, port)
     client.send(head(41, 'Incremental: ?1', 'Transfer-Encoding: chunked') + '1\r\nx\r\n')
     const dripping = setInterval(() => client.send('1\r\nx\r\n'), 50)
@@ -220,7 +224,7 @@ async function openSocket(
 
 describe('a WebSocket', () => {
   test('on a renamed route is closed after takeoverTimeout, and on another route it stays open', async (t) => {
-    const started = await start(t, { fence: { takeoverTimeoutMs: 500 } })
+    const started = await start(t, { ...SHORT_TIMEOUT, fence: { takeoverTimeoutMs: 500 } })
     const job = await openSocket(t, started, '/jobs/17/feed')
     const user = await openSocket(t, started, '/users/1/feed')
     await started.rename(RENAMED)

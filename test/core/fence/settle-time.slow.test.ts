@@ -3,15 +3,15 @@ import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { gate, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startHoldingUpstream } from '../../support/holding.ts'
-import { startProgram } from '../../support/program.ts'
+import { SHORT_WAITS, startProgram, type Settings } from '../../support/program.ts'
 import { replicasOf } from '../../support/replicas.ts'
 
-const LONG = { fence: { settle: '3s' } }
-const SHORT = { fence: { settle: '100ms' } }
-const LONG_MS = 3_000
+const LONG_MS = 4_000
+const LONG = { ...SHORT_WAITS, fence: { settle: `${LONG_MS}ms` } }
+const SHORT = SHORT_WAITS
 
 /** The API holds the write of 41, which began under `settings`. */
-async function start(t: TestContext, settings: typeof LONG) {
+async function start(t: TestContext, settings: Settings) {
   const api = await startHoldingUpstream(t)
   const folder = await temporaryFolder(t)
   const proxy = await startProgram(t, api.url, { folder, settings })
@@ -75,10 +75,10 @@ test('a lower settle time is announced when the earlier writes have ended', asyn
   await until(() => api.seen.length === 1)
   await proxy.running.reload({ ...proxy.config, fence: { ...proxy.config.fence, settleMs: 1_000 } })
   await until(() => announced.length > 0)
-  assert.deepEqual(announced, [60_000])
+  assert.deepEqual(announced, [65_000])
   api.seen[0]?.res.end()
   await older
-  await until(() => announced.at(-1) === 11_000)
+  await until(() => announced.at(-1) === 16_000)
 })
 
 test('a write with a higher settle time begins only when the store has that time', async (t) => {

@@ -14,6 +14,7 @@ import {
   readMetric,
   request,
   ROUTE,
+  SHORT_TIMEOUT,
   startUpstream,
   startProxy,
   temporaryFolder,
@@ -23,7 +24,7 @@ import {
   type Seen,
 } from '../../support/harness.ts'
 import { startHoldingUpstream } from '../../support/holding.ts'
-import { startProgram, type Started } from '../../support/program.ts'
+import { SHORT_WAIT_MS, SHORT_WAITS, startProgram, type Started } from '../../support/program.ts'
 import { QUIET } from '../../support/stores/session.ts'
 import {
   acquire,
@@ -211,7 +212,11 @@ describe('sharper than a mark that rises with writes', () => {
 
   test('an upload of the old holder is aborted by the grant alone', async (t) => {
     const { url, begun } = await heldUpstream(t)
-    const { port, events } = await startProxy(t, url, { ...STREAMING, leases: {} })
+    const { port, events } = await startProxy(t, url, {
+      ...STREAMING,
+      ...SHORT_TIMEOUT,
+      leases: {},
+    })
     const first = await leased(port, { scope: SCOPE })
     const upload = await connect(t, port)
     upload.send(head(first.token, 'Content-Length: 1000000') + 'x'.repeat(100_000))
@@ -323,10 +328,10 @@ function start(t: TestContext, url: string, folder: string, settings: object = {
 
 describe('leases over kill -9', () => {
   test('a lease after the crash is granted when what was in flight has settled', async (t) => {
-    const settleMs = 4_000
+    const settleMs = 2_000
     const { url, held, begun } = await heldUpstream(t)
     const folder = await temporaryFolder(t)
-    const settings = { fence: { settle: `${settleMs}ms` } }
+    const settings = { ...SHORT_WAITS, fence: { settle: `${settleMs}ms` } }
     const first = await start(t, url, folder, settings)
     const { token, lease } = await leased(first.port, { scope: SCOPE })
     const lost = assert.rejects(write(first.port, token))
@@ -340,7 +345,7 @@ describe('leases over kill -9', () => {
     assert.equal((await renew(second.port, lease)).status, 200, 'the lease has outlived the crash')
     await release(second.port, lease)
     const next = await leased(second.port, { scope: SCOPE })
-    assert.ok(performance.now() - since >= settleMs)
+    assert.ok(performance.now() - since >= SHORT_WAIT_MS + settleMs)
     const written = write(second.port, next.token)
     await until(() => begun.length === 2)
     held[1]?.end('done')
@@ -353,7 +358,7 @@ describe('leases over kill -9', () => {
     const issued = new Map<string, bigint[]>()
     let left: readonly LeaseRow[] = []
     for (let round = 1; round <= 4; round++) {
-      const program = await start(t, upstream.url, folder, { fence: { settle: '0s' } })
+      const program = await start(t, upstream.url, folder, SHORT_WAITS)
       for (const { id } of left) assert.equal((await release(program.port, id)).status, 204)
       /** Granted and not released, as far as their holders know. */
       const alive = new Map<string, Leased>()

@@ -25,6 +25,7 @@ import {
   gate,
   head,
   request,
+  SHORT_TIMEOUT,
   startUpstream,
   startProxy,
   startRawUpstream,
@@ -94,7 +95,7 @@ test('after an unexpected error the outcome of a write is unknown: it settles, a
       },
     }
   }
-  const proxy = await startProxy(t, upstream.url, {}, { forwarder })
+  const proxy = await startProxy(t, upstream.url, SHORT_TIMEOUT, { forwarder })
   const sentAt = performance.now()
   await assert.rejects(write(proxy.port, 41))
   await until(() => proxy.events('request_failed').length === 1)
@@ -120,7 +121,7 @@ test('writes of the same token run together, other scopes do not wait, reads pas
 
 test('after a client disconnects in mid-body the outcome is unknown: newer owners wait until it has settled', async (t) => {
   const upstream = await startUpstream(t)
-  const proxy = await startProxy(t, upstream.url, STREAMING)
+  const proxy = await startProxy(t, upstream.url, { ...STREAMING, ...SHORT_TIMEOUT })
   const client = await connect(t, proxy.port)
   client.send(head(41, LARGE) + 'only this')
   await until(() => upstream.seen[0]?.body === 'only this')
@@ -256,7 +257,7 @@ test('a stop waits for small bodies that are not whole: they arrive or time out,
 
 test('a client that disconnects in the middle of a chunked body, however small: unknown, settles', async (t) => {
   const upstream = await startUpstream(t)
-  const proxy = await startProxy(t, upstream.url, STREAMING)
+  const proxy = await startProxy(t, upstream.url, { ...STREAMING, ...SHORT_TIMEOUT })
   const client = await connect(t, proxy.port)
   client.send(head(41, 'Transfer-Encoding: chunked') + '9\r\nonly this\r\n')
   await until(() => upstream.seen[0]?.body === 'only this')
@@ -407,7 +408,7 @@ test('an upstream that resets before it responds: 502 unknown, one attempt, sett
     endedAt = performance.now()
     req.socket.resetAndDestroy()
   })
-  const proxy = await startProxy(t, upstream.url)
+  const proxy = await startProxy(t, upstream.url, SHORT_TIMEOUT)
   const response = await write(proxy.port, 41)
   assert.equal(response.status, 502)
   assert.equal(response.headers['fencing-result'], 'unknown')
@@ -462,9 +463,9 @@ test('a 103 before the 200: the 200 arrives intact', async (t) => {
   assert.equal(response.body, 'ok')
 })
 
-test('a silent upstream: 504 unknown at responseTimeout, settles', async (t) => {
+test('a silent upstream: 504 unknown at responseTimeout, settles after ten times that', async (t) => {
   const { upstream, proxy } = await holding(t, { upstream: { responseTimeoutMs: 200 } })
-  const endedAt = performance.now() + 200
+  const endedAt = performance.now() + 10 * 200
   const response = await write(proxy.port, 41)
   assert.equal(response.status, 504)
   assert.equal(response.headers['fencing-result'], 'unknown')
@@ -496,7 +497,7 @@ for (const [name, length] of Object.entries({ small: SMALL, large: LARGE })) {
 
 test('a newer owner aborts an upload that is not fully sent: 409 superseded, then settles', async (t) => {
   const upstream = await startUpstream(t)
-  const proxy = await startProxy(t, upstream.url, STREAMING)
+  const proxy = await startProxy(t, upstream.url, { ...STREAMING, ...SHORT_TIMEOUT })
   const client = await connect(t, proxy.port)
   client.send(head(41, LARGE) + 'only this')
   await until(() => upstream.seen[0]?.body === 'only this')

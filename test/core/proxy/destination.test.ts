@@ -94,7 +94,7 @@ test('a MOVE spends its token, and gets the status, of a Destination with repeat
 })
 
 test('a MOVE settles as its Destination does', async (t) => {
-  const { proxy, move } = await start(t, { settle: 0, settleAfter: [] }, { settle: 3_600_000 })
+  const { proxy, move } = await start(t, { settle: 0 }, { settle: 3_600_000 })
   assert.equal(await move({ token: 42 }), '202 accepted')
   assert.equal((await write(proxy.port, 43)).headers['fencing-result'], 'busy')
 })

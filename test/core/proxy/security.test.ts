@@ -404,17 +404,17 @@ describe('an upstream', () => {
     assert.deepEqual(resultOf(await request(port, {})), [200, undefined])
   })
 
-  test("It can hold up a scope's next owner by its silence, for `upstream.responseTimeout` and `fence.settle`.", async (t) => {
+  test("It can hold up a scope's next owner by its silence, for ten times `upstream.responseTimeout`, and then for `fence.settle`.", async (t) => {
     const upstream = await startUpstream(t, ({ res, body }) => {
       if (body === 'by 42') res.end()
     })
-    const settings = { upstream: { responseTimeoutMs: 500 }, fence: { settleMs: 500 } }
+    const settings = { upstream: { responseTimeoutMs: 300 }, fence: { settleMs: 500 } }
     const { port } = await startProxy(t, upstream.url, settings)
     const since = performance.now()
     const silent = write(port, 41)
     await until(() => upstream.seen.length === 1)
     assert.deepEqual(resultOf(await write(port, 42)), PASSED)
-    assert.ok(performance.now() - since > 900)
+    assert.ok(performance.now() - since > 3_400)
     assert.equal((await silent).status, 504)
   })
 })

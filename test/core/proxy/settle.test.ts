@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
-import type { Overview, ScopeView } from '../../../src/diagnostics/views.ts'
-import { summaryOf } from '../../support/diagnostics/concluded.ts'
+import type { ScopeView } from '../../../src/diagnostics/views.ts'
 import {
   STREAMING,
   ROUTE,
@@ -45,7 +44,7 @@ async function settlingMinutes({ adminPort }: TestProxy, scope: string): Promise
 }
 
 describe('settleAfter', () => {
-  for (const status of [202, 502, 504]) {
+  for (const status of [202, 502, 503, 504]) {
     test(`a ${status} reaches the client, the owner goes on, and a newer owner waits`, async (t) => {
       const proxy = await start(t, { fence: LONG })
       const response = await write(proxy.port, 41, { path: `/jobs/17/${status}` })
@@ -67,18 +66,21 @@ describe('settleAfter', () => {
     isProblem(await acquire(port, { scope: '/jobs/17' }), 503, 'lease-busy')
   })
 
-  test('a route overrides the statuses and the time', async (t) => {
+  test('fence and a route add statuses, and a route overrides the time', async (t) => {
     const routes = [
-      { ...ROUTE, path: '/final/{job}/**', settleAfter: [] },
+      { ...ROUTE, path: '/final/{job}/**', settle: 0 },
       { ...ROUTE, path: '/queue/{job}/**', settleAfter: [200], settle: 2 * HOUR_MS },
       ROUTE,
     ]
-    const proxy = await start(t, { fence: LONG, routes })
+    const proxy = await start(t, { fence: { ...LONG, settleAfter: [201] }, routes })
     const minutes = []
     for (const path of [
       '/final/1/202',
       '/queue/2/200',
       '/queue/3/202',
+      '/queue/6/201',
+      '/jobs/7/201',
+      '/jobs/8/200',
       '/jobs/4/500',
       '/jobs/5/202',
       '/jobs/2/202',
@@ -86,7 +88,7 @@ describe('settleAfter', () => {
       await resultOf(proxy, 41, path)
       minutes.push(await settlingMinutes(proxy, `/jobs/${path.split('/')[2] ?? ''}`))
     }
-    assert.deepEqual(minutes, [0, 120, 0, 0, 60, 120])
+    assert.deepEqual(minutes, [0, 120, 120, 120, 60, 0, 0, 60, 120])
   })
 
   test('a reload changes the settle time of a write that is in progress', async (t) => {
@@ -105,7 +107,7 @@ async function settles(
   t: TestContext,
   response: string,
   length: number,
-  settleAfter = [202, 502, 504],
+  settleAfter: number[] = [],
 ) {
   const { url } = await startRawUpstream(t, (socket) =>
     socket.once('data', () => socket.end(response)),
@@ -139,9 +141,9 @@ describe('grpc-status', () => {
     `HTTP/1.1 ${status} OK\r\nGrpc-Status: ${code}\r\nContent-Length: 0\r\n\r\n`
   const inTrailer = (code: string) =>
     `HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\ngrpc-status: ${code}\r\n\r\n`
-  for (const [name, response, expected, settleAfter] of [
+  for (const [name, response, expected] of [
     ['4 in a header', inHeader('4'), true],
-    ['14 in the header of a 503', inHeader('14 ', 503), true],
+    ['14 in the header of a 500', inHeader('14 ', 500), true],
     ['4 in a trailer', inTrailer('4'), true],
     [
       '14 in a trailer, after 0 in a header',
@@ -150,10 +152,9 @@ describe('grpc-status', () => {
     ],
     ['0', inTrailer('0'), false],
     ['5', inHeader('5'), false],
-    ['4 where a 504 is final', inHeader('4'), false, [502]],
-  ] as [string, string, boolean, number[]?][]) {
+  ] as const) {
     test(`${name} ${expected ? 'settles' : 'ends the write'}`, async (t) => {
-      assert.equal(await settles(t, response, 1, settleAfter), expected)
+      assert.equal(await settles(t, response, 1), expected)
     })
   }
 })
@@ -164,36 +165,27 @@ describe('without a configured settle', () => {
     upstream: { responseTimeoutMs: HOUR_MS },
   }
 
-  test('an unknown outcome, a 502 and a 504 settle for responseTimeout, and a 202 does not', async (t) => {
+  test('an unknown outcome, a 202, a 502, a 503 and a 504 settle for responseTimeout', async (t) => {
     const proxy = await start(t, overrides)
     const minutes = []
-    for (const end of ['reset', '502', '504', '202']) {
+    for (const end of ['reset', '202', '502', '503', '504']) {
       await resultOf(proxy, 41, `/jobs/${end}/${end}`)
       minutes.push(await settlingMinutes(proxy, `/jobs/${end}`))
     }
-    assert.deepEqual(minutes, [60, 60, 60, 1])
+    assert.deepEqual(minutes, [60, 60, 60, 60, 60])
   })
 
-  test('the first 202 or 504 of a route is logged, unless the route says how to treat it', async (t) => {
-    const routes = [
-      { ...ROUTE, path: '/final/{job}/**', settleAfter: [] },
-      { ...ROUTE, path: '/queue/{job}/**', settle: HOUR_MS },
-      ROUTE,
-    ]
+  test('the first 202 of a route is logged, unless the route has a settle', async (t) => {
+    const routes = [{ ...ROUTE, path: '/queue/{job}/**', settle: HOUR_MS }, ROUTE]
     const proxy = await start(t, { ...overrides, routes })
-    for (const top of ['final', 'queue', 'jobs', 'jobs'])
-      for (const status of [202, 504]) await resultOf(proxy, 1, `/${top}/1/${status}`)
+    for (const top of ['queue', 'jobs', 'jobs'])
+      for (const status of [504, 202]) await resultOf(proxy, 1, `/${top}/1/${status}`)
+    const lines = proxy.events('settle_not_configured')
     assert.deepEqual(
-      proxy.events('settle_not_configured').map(({ route }) => route),
-      [ROUTE.path, ROUTE.path],
+      lines.map(({ route }) => route),
+      [ROUTE.path],
     )
-    const [queued = '', failed = ''] = proxy
-      .events('settle_not_configured')
-      .map(({ msg }) => String(msg))
-    for (const advice of [queued, failed])
-      assert.match(advice, /any write can take.*also replaces the wait after a crash or a failure/)
-    assert.match(queued, /settleAfter to \[502, 504\]/)
-    assert.match(failed, /; if a write can outlast responseTimeout, set settle/)
+    assert.match(String(lines[0]?.['msg']), /responded 202.* set settle .*0s if every 202 is final/)
   })
 })
 
@@ -264,21 +256,4 @@ describe('a clean stop during a long settle', () => {
     assert.deepEqual(await proxy.close(), { clean: true })
     assert.equal(await waiting, 'unavailable')
   })
-})
-
-test('writes that take longer than settle show in the log, the metric and the page', async (t) => {
-  const routes = [{ ...ROUTE, path: '/slow/{job}', settle: 0 }, ROUTE]
-  const proxy = await start(t, { fence: LONG, routes })
-  const summary = async () =>
-    summaryOf(JSON.parse((await request(proxy.adminPort, { path: '/overview' })).body) as Overview)
-  await resultOf(proxy, 41)
-  assert.equal((await summary()).title, 'All is well.')
-
-  for (let i = 0; i < 20; i++) await resultOf(proxy, 41, '/slow/1')
-  assert.equal(await proxy.metric('fencing_settle_exceeded_total'), 20)
-  const lines = proxy.events('settle_too_short')
-  assert.equal(lines[0]?.['route'], '/slow/{job}')
-  assert.ok(lines.length < 20)
-  await until(async () => (await summary()).title === 'The settle time is too short.')
-  assert.match((await summary()).text, /PUT \/slow\/1 .* took [\d.]+ m?s, .* but settle is 0s/)
 })

@@ -4,7 +4,7 @@ import type { ScopeView } from '../../../src/diagnostics/views.ts'
 import { getJson, told } from '../../support/admin/ask.ts'
 import { CLI } from '../../support/built.ts'
 import { stop } from '../../support/cli/operator.ts'
-import { write } from '../../support/harness.ts'
+import { until, write } from '../../support/harness.ts'
 import { acquire, leased, numberOf, release, renew, type Leased } from '../../support/lease/asks.ts'
 import type { Started } from '../../support/program.ts'
 import { expectedOf, type Expected } from '../../support/stores/fixtures.ts'
@@ -71,6 +71,8 @@ export async function assertOpensWhole(site: Site, fixture: string): Promise<voi
     assert.equal(await resultOf(proxy, pruned.token, pruned.scope), 'stale')
     assert.equal((await leased(proxy.port, { scope: pruned.scope })).number, '2')
   }
+  // A run that has stored no scope names blocks all writes until its crash has settled.
+  await until(async () => (await proxy.scopes()).settlingMs === 0)
   await stop(proxy)
   await assertRefusesStale(site, fixture)
 }

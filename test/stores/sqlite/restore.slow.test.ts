@@ -23,7 +23,7 @@ import { StoreError } from '../../../src/core/store/store.ts'
 import { formatToken } from '../../../src/base/token.ts'
 import { startUpstream, write } from '../../support/harness.ts'
 import { leased, numberOf, release } from '../../support/lease/asks.ts'
-import { startProgram, type Started } from '../../support/program.ts'
+import { SHORT_WAITS, startProgram, type Started } from '../../support/program.ts'
 import { storesApart } from '../apart.ts'
 import { storesHere, type OpenFile } from '../file.ts'
 import { temporaryFolder } from '../folder.ts'
@@ -365,7 +365,7 @@ describe('a proxy with its backup', () => {
     const backup = join(dirname(newPath()), 'backup.db')
     const { url } = await startUpstream(t)
     const start = () =>
-      startProgram(t, url, { folder: where, settings: { leases: {}, fence: { settle: '100ms' } } })
+      startProgram(t, url, { folder: where, settings: { ...SHORT_WAITS, leases: {} } })
     const restoreIt = () => run('restore', backup, '--config', join(where, 'config.json'))
 
     const first = await open(path)
@@ -406,7 +406,6 @@ describe('a proxy with its backup', () => {
     const settings = {
       upstream: { url: 'http://h' },
       routes: [{ path: '/a' }],
-      fence: { settle: '1s' },
     }
     const cases: [object, RegExp][] = [
       [{ type: 'postgres' }, /PostgreSQL.* pg_restore .*store resume --config \S+ --generation N/s],

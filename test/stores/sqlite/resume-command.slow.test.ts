@@ -25,7 +25,7 @@ test('store resume refuses while a proxy runs on a lost SQLite store, and then m
     output,
     /^.*the workers and token\.max need generation 1\n.*\n +token\.max is 1000, and refuses/,
   )
-  assert.match(output, /and refuses.*a new one was created.*waits 100ms.*below 1 are refused/s)
+  assert.match(output, /and refuses.*a new one was created.*waits 1ms.*below 1 are refused/s)
   const second = await site.start()
   assert.deepEqual(await resultsOf(second, '1.43', 17), ['accepted'])
   assert.deepEqual(await resultsOf(second, '41', 17, 18, 19), ['stale', 'stale', 'stale'])

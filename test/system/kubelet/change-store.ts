@@ -20,8 +20,7 @@ const SAMPLE = 'annotated-sqlite.yaml'
 const NEW_STORE = {
   'fencing-proxy.io/store-claim: jobs-api-marks': `fencing-proxy.io/store: postgres
         fencing-proxy.io/store-name: jobs-moved
-        fencing-proxy.io/store-secret: jobs-db-app
-        fencing-proxy.io/settle: 60s`,
+        fencing-proxy.io/store-secret: jobs-db-app`,
 }
 
 export function testChangeOfStore(cluster: () => Promise<Cluster>): void {

@@ -18,11 +18,11 @@ import {
   write,
 } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
-import { startProgram } from '../../support/program.ts'
+import { SHORT_WAITS, startProgram } from '../../support/program.ts'
 
 const APPLY_MS = 3_000
-const LONG = { fence: { settle: '4s' } }
-const SHORT = { fence: { settle: '300ms' } }
+const LONG = { ...SHORT_WAITS, fence: { settle: '4s' } }
+const SHORT = SHORT_WAITS
 
 /** Applies a WebSocket message after APPLY_MS, and an HTTP write at once. */
 async function startWs(t: TestContext) {

@@ -7,7 +7,7 @@ import { command } from '../../support/cli/console.ts'
 import { run } from '../../support/stores/migration.ts'
 import { QUIET } from '../../support/stores/session.ts'
 import { request, until } from '../../support/harness.ts'
-import type { Started } from '../../support/program.ts'
+import { SHORT_WAITS, type Started } from '../../support/program.ts'
 import { startFleet, stop, TTL_MS, verdict, type SharedStore } from './fleet.ts'
 import { LOSING_SERVERS } from './losing.ts'
 
@@ -40,7 +40,7 @@ for (const { name, skip, start } of LOSING_SERVERS) {
   describe(name, { skip }, () => {
     test(`${name} needs no resume if its disk returns after all replicas have stopped`, async (t) => {
       const { store, unmount } = await start(t)
-      const fleet = await startFleet(t, { store: () => store })
+      const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
       const replica = await fleet.join()
       assert.equal(await verdict(replica, '50'), 200)
       const mount = await unmount()
@@ -65,7 +65,7 @@ for (const { name, skip, start } of LOSING_SERVERS) {
 
     test(`${name} needs a resume if its disk returns while a replica runs`, async (t) => {
       const { store, unmount } = await start(t)
-      const fleet = await startFleet(t, { store: () => store })
+      const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
       const replica = await fleet.join()
       assert.equal(await verdict(replica, '50'), 200)
       const mount = await unmount()
@@ -85,7 +85,7 @@ for (const { name, skip, start } of LOSING_SERVERS) {
 
     test(`a resume says that ${name} already had the generation, and advises a higher one`, async (t) => {
       const { store, empty } = await start(t)
-      const fleet = await startFleet(t, { store: () => store })
+      const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
       assert.doesNotMatch(await resume(t, store, '1'), /already had/)
       const replica = await fleet.join()
       assert.equal(await verdict(replica, '1.50'), 200)

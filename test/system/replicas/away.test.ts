@@ -3,7 +3,7 @@ import { readdirSync } from 'node:fs'
 import { test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { problem, request, until, write } from '../../support/harness.ts'
-import type { Started } from '../../support/program.ts'
+import { SHORT_WAITS, type Started } from '../../support/program.ts'
 import { isReady, overEach, startFleet, TTL_MS } from './fleet.ts'
 
 const at = (job: number) => ({ path: `/jobs/${job}/state` })
@@ -17,7 +17,7 @@ const readPasses = async ({ port }: Started) =>
 // One after the other, because they stop the server that they share.
 overEach(1, (server) => {
   test('while the store hangs, the owner goes on until the session ends; then 503, and reads and readiness stay', async (t) => {
-    const fleet = await startFleet(t, server())
+    const fleet = await startFleet(t, server(), SHORT_WAITS)
     const replica = await fleet.join()
     assert.equal((await write(replica.port, 41)).status, 200)
     await until(() => descriptors(replica) > 0)

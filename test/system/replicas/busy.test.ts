@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { acquire, leased, renew } from '../../support/lease/asks.ts'
 import { readMetric, until, write } from '../../support/harness.ts'
+import { SHORT_WAITS } from '../../support/program.ts'
 import { overEach, startFleet } from './fleet.ts'
 
 const JOBS = { path: '/jobs/{job}/**' }
@@ -10,7 +11,12 @@ const JOBS = { path: '/jobs/{job}/**' }
 overEach(1, (server) => {
   test('a lease request that waits through a rename and an outage leaves the holder alone', async (t) => {
     const fleet = await startFleet(t, server())
-    const proxy = await fleet.join({ leases: {}, routes: [JOBS] })
+    const proxy = await fleet.join({
+      ...SHORT_WAITS,
+      upstream: { responseTimeout: '4s' },
+      leases: {},
+      routes: [JOBS],
+    })
     const holder = await leased(proxy.port, { scope: '/jobs/17', ttl: '60s' })
     const slow = write(proxy.port, holder.token, { path: '/jobs/17/held' })
     await until(() => fleet.held.length === 1)
@@ -37,7 +43,7 @@ overEach(1, (server) => {
     const fleet = await startFleet(t, server())
     const { port, adminPort } = await fleet.join({
       routes: [JOBS, { path: '/bulk', declare: ['/items/{item}'], mode: 'observe' }],
-      fence: { settle: '1s', takeoverTimeout: '5s' },
+      fence: { takeoverTimeout: '5s' },
     })
     for (let batch = 1; batch <= 1_000; batch++) {
       const scopes = Array.from({ length: 100 }, (_, i) => `/items/${batch}-${i}`)

@@ -20,7 +20,7 @@ overEach(1, (server) => {
   test('a start that fails late on its data port leaves no session that blocks the next replica', async (t) => {
     const fleet = await startFleet(t, server())
     const store = { ...server().store('late_port'), sessionTtl: '1m' }
-    const settings = { store, leases: {}, fence: { settle: '1m' } }
+    const settings = { store, leases: {} }
     const preload = `--import=data:text/javascript,${encodeURIComponent(LATE_PORTS)}`
     const failing = await runProgram(t, fleet.upstream.url, {
       command: [process.execPath, preload, CLI],

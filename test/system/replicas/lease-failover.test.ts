@@ -3,7 +3,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { gate, readMetric, startUpstream, until, write, type Seen } from '../../support/harness.ts'
 import { acquire, isProblem, leased, lookUp, release, renew } from '../../support/lease/asks.ts'
 import { pause } from '../../support/pause.ts'
-import { startProgram, type Started } from '../../support/program.ts'
+import { SHORT_WAITS, startProgram, type Started } from '../../support/program.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
 
 const SCOPE = '/jobs/17'
@@ -17,7 +17,7 @@ describe('programs over PostgreSQL', { skip: WITHOUT_POSTGRES }, () => {
     const upstream = await startUpstream(t, respond)
     const settings = {
       store: { type: 'postgres', url, sessionTtl: `${SESSION_TTL_MS}ms` },
-      fence: { settle: '1s' },
+      ...SHORT_WAITS,
       leases: {},
     } as const
     const nodes: Started[] = []

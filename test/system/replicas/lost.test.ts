@@ -9,7 +9,7 @@ import { expectConditions } from '../../support/diagnostics/conditions.ts'
 import { NO_ETCD } from '../../support/stores/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
 import { command } from '../../support/cli/console.ts'
-import { startProgram, type Started } from '../../support/program.ts'
+import { SHORT_WAITS, startProgram, type Started } from '../../support/program.ts'
 import { isReady, startFleet, stop, TTL_MS, type SharedStore } from './fleet.ts'
 import { startLosingEtcd } from './losing.ts'
 import { CLI } from '../../support/built.ts'
@@ -34,7 +34,7 @@ async function loseMarks(
   remember: () => Promise<unknown>,
   fall: () => Promise<unknown>,
 ): Promise<void> {
-  const fleet = await startFleet(t, { store: () => store })
+  const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
   const a = await fleet.join()
   const b = await fleet.join()
   assert.equal((await write(a.port, 41)).status, 200)
@@ -100,7 +100,11 @@ test(
   { skip: WITHOUT_POSTGRES },
   async (t) => {
     const server = await startPostgres(t, { log_statement: 'all' })
-    const fleet = await startFleet(t, { store: () => ({ type: 'postgres', url: server.url }) })
+    const fleet = await startFleet(
+      t,
+      { store: () => ({ type: 'postgres', url: server.url }) },
+      SHORT_WAITS,
+    )
     const replica = await fleet.join()
     assert.equal((await write(replica.port, 50)).status, 200)
     const began = performance.now()
@@ -158,7 +162,7 @@ async function restoreWhileStopped(
 /** Returns a function that starts the replica, always with the same data directory. */
 async function replicaWithHistory(t: TestContext, store: SharedStore) {
   const [api, folder] = await Promise.all([startUpstream(t), temporaryFolder(t)])
-  const settings = { store: { ...store, sessionTtl: `${TTL_MS}ms` }, fence: { settle: '100ms' } }
+  const settings = { ...SHORT_WAITS, store: { ...store, sessionTtl: `${TTL_MS}ms` } }
   return async () => {
     const replica = await startProgram(t, api.url, { folder, settings })
     await until(() => isReady(replica), 'the replica is ready')

@@ -8,7 +8,7 @@ import { CLI } from '../../support/built.ts'
 import { command } from '../../support/cli/operator.ts'
 import { leased, release } from '../../support/lease/asks.ts'
 import { connect, request, until, write } from '../../support/harness.ts'
-import type { Started } from '../../support/program.ts'
+import { SHORT_WAITS, type Started } from '../../support/program.ts'
 import { lackingHistory, releasedCli } from '../../support/releases.ts'
 import { overEach, startFleet } from './fleet.ts'
 
@@ -72,7 +72,7 @@ describe('the last release and this build', { skip: lackingHistory() }, async ()
     test('keep a settle that this build recorded at its stop', async (t) => {
       const fleet = await startFleet(t, server())
       const old = await fleet.join({}, released)
-      const current = await fleet.join({ fence: { settle: '4s' } })
+      const current = await fleet.join({ ...SHORT_WAITS, fence: { settle: '4s' } })
       const timedOut = write(current.port, 41, { path: '/jobs/17/held' })
       await until(() => fleet.held.length === 1)
       const respondedAt = performance.now()

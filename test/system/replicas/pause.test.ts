@@ -3,6 +3,7 @@ import http from 'node:http'
 import { test } from 'node:test'
 import { until, write } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
+import { SHORT_WAITS } from '../../support/program.ts'
 import { overEach, startFleet } from './fleet.ts'
 
 const BODY_BYTES = 100 * 1024 * 1024
@@ -52,7 +53,7 @@ async function rest(value: () => number): Promise<void> {
 
 overEach(1, (server) => {
   test('a replica that was paused in the middle of an upload sends at most one more chunk of it, and goes on by itself', async (t) => {
-    const fleet = await startFleet(t, server())
+    const fleet = await startFleet(t, server(), SHORT_WAITS)
     const { upstream, begun } = fleet
     const [sleeper, other] = await Promise.all([fleet.join(), fleet.join()])
     const old = upload(sleeper.port, 41)

@@ -15,7 +15,7 @@ import { WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
 import { QUIET, raise, token } from '../../support/stores/session.ts'
 import { CLI } from '../../support/built.ts'
 import { request, temporaryFolder, until, write } from '../../support/harness.ts'
-import type { Started } from '../../support/program.ts'
+import { SHORT_WAITS, type Started } from '../../support/program.ts'
 import { lackingHistory, releasedCli } from '../../support/releases.ts'
 import { isReady, overEach, startFleet, stop, TTL_MS, verdict, type SharedStore } from './fleet.ts'
 import { startLosingEtcd, startLosingPostgres, type LosingServer } from './losing.ts'
@@ -47,7 +47,7 @@ overEach(3, (server) => {
 
   test('a resume refuses while a replica runs, and names it', async (t) => {
     const store = server().store('running')
-    const fleet = await startFleet(t, { store: () => store })
+    const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
     const replica = await fleet.join()
     assert.equal(await verdict(replica, '41'), 200)
     const { status, stderr } = await resume(t, store)
@@ -62,7 +62,7 @@ overEach(3, (server) => {
     async (t) => {
       const builds = [CLI, await releasedCli()]
       const store = server().store('paused')
-      const fleet = await startFleet(t, { store: () => store })
+      const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
       // With the fleet's short sessionTtl, a busy machine could end a session during a write.
       const replicas = await Promise.all(builds.map((cli) => fleet.join({ store }, cli)))
       for (const replica of replicas) assert.equal(await verdict(replica, '41'), 200)
@@ -91,7 +91,7 @@ overEach(3, (server) => {
       await old.end()
       await source.close()
 
-      const fleet = await startFleet(t, { store: () => store })
+      const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
       const first = await fleet.join()
       await stop(first)
       const target = await openShared(

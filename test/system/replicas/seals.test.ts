@@ -5,7 +5,7 @@ import { promisify } from 'node:util'
 import { CLI } from '../../support/built.ts'
 import { until, write } from '../../support/harness.ts'
 import { acquire, type Leased } from '../../support/lease/asks.ts'
-import type { Started } from '../../support/program.ts'
+import { SHORT_WAITS, type Started } from '../../support/program.ts'
 import { startFleet, type SharedStore } from './fleet.ts'
 import { NO_ETCD, startEtcd } from '../../support/stores/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
@@ -30,7 +30,7 @@ async function acquireToken({ port }: Started): Promise<string> {
 }
 
 async function checkSeals(t: TestContext, store: SharedStore, empty: () => Promise<unknown>) {
-  const fleet = await startFleet(t, { store: () => store })
+  const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
   const join = () => fleet.join({ leases: {} })
   const [a, b] = await Promise.all([join(), join()])
   const old = await acquireToken(a)

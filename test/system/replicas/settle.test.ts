@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { until, write } from '../../support/harness.ts'
+import { SHORT_WAITS } from '../../support/program.ts'
 import { overEach, startFleet } from './fleet.ts'
 
 const ROUTE_SETTLE_MS = 5_000
@@ -8,7 +9,7 @@ const ROUTE_SETTLE_MS = 5_000
 overEach(2, (server) => {
   for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
     test(`a route's settle after a 202 holds at other replicas after ${signal}`, async (t) => {
-      const fleet = await startFleet(t, server())
+      const fleet = await startFleet(t, server(), SHORT_WAITS)
       const routes = [{ path: '/jobs/{job}/**', settle: `${ROUTE_SETTLE_MS}ms` }]
       // The other replica has a shorter settle of its own.
       const [first, other] = await Promise.all([fleet.join({ routes }), fleet.join()])

@@ -11,7 +11,6 @@ test('with PostgreSQL down, run names the store', { skip: WITHOUT_POSTGRES }, as
   const { port } = await startProgram(t, (await startUpstream(t)).url, {
     settings: {
       store: { type: 'postgres', url: postgres.url, sessionTtl: '2s' },
-      fence: { settle: '1s' },
       leases: {},
     },
   })

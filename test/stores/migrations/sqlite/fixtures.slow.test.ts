@@ -14,11 +14,12 @@ import { renew } from '../../../support/lease/asks.ts'
 import { expectedOf, FIXTURES, fixturesOf, unpack } from '../../../support/stores/fixtures.ts'
 import { QUIET } from '../../../support/stores/session.ts'
 import { siteOf, WRONG } from '../../../support/stores/site.ts'
+import { SHORTEST_WAIT_ENV } from '../../../support/program.ts'
 import { assertOpensWhole, assertRefusesStale, clockOf } from '../whole.ts'
 
 function restore(backup: string, folder: string): void {
   const env = {
-    FENCING_PROXY_FENCE_SETTLE: '0s',
+    ...SHORTEST_WAIT_ENV,
     FENCING_PROXY_UPSTREAM_URL: 'http://127.0.0.1:9000',
     FENCING_PROXY_SCOPE: '/a',
   }

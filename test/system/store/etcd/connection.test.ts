@@ -20,7 +20,7 @@ async function startStore(t: TestContext) {
 
 async function start(t: TestContext, settings: Partial<FileSettings>): Promise<Started> {
   return startProgram(t, (await startUpstream(t)).url, {
-    settings: { fence: { settle: '1s' }, ...settings },
+    settings,
   })
 }
 

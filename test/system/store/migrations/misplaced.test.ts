@@ -66,7 +66,7 @@ describe('beside a former database', { skip: WITHOUT_POSTGRES }, async () => {
     const [former, intended] = [await database(dumpOf(MISREAD)), await database()]
     const before = await contentsOf(former)
     const store = { type: 'postgres', url: urlOf(former, intended) } as const
-    const settings = { store, fence: { settle: '1s' } }
+    const settings = { store }
     const proxy = await startProgram(t, (await startUpstream(t)).url, { settings })
     const readiness = async () => (await request(proxy.adminPort, { path: '/readyz' })).body
     await until(async () => hasMarks(former).test(await readiness()), 'it says why', 30_000)

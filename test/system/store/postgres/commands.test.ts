@@ -20,7 +20,7 @@ test(
     await server.sql('CREATE ROLE guest LOGIN')
     const url = `postgres://guest@127.0.0.1:${server.port}/postgres`
     const proxy = await startProgram(t, (await startUpstream(t)).url, {
-      settings: { store: { type: 'postgres', url, schema: 'jobs' }, fence: { settle: '1s' } },
+      settings: { store: { type: 'postgres', url, schema: 'jobs' } },
     })
     let printed = ''
     await until(async () => {

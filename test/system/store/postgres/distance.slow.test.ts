@@ -43,7 +43,7 @@ test(
     const url = `postgres://fence:right@127.0.0.1:${await startDelay(t, server.port, 200)}/postgres`
     const upstream = await startUpstream(t)
     const proxy = await startProgram(t, upstream.url, {
-      settings: { store: { type: 'postgres', url, tls: { ca } }, fence: { settle: '1s' } },
+      settings: { store: { type: 'postgres', url, tls: { ca } } },
     })
     await until(
       async () => (await request(proxy.adminPort, { path: '/readyz' })).status === 200,

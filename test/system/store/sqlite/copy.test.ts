@@ -98,7 +98,6 @@ test('reset and store migrate refuse it too', { skip: WITHOUT_POSTGRES }, async 
   }
   assertRefuses(['reset', '/jobs/17', '40', '--yes', '--data', to])
   assertRefuses(['store', 'migrate', '--from', join(to, 'fence.db')], {
-    FENCING_PROXY_FENCE_SETTLE: '1s',
     FENCING_PROXY_STORE_TYPE: 'postgres',
     FENCING_PROXY_STORE_URL: (await startPostgres(t)).url,
   })
