@@ -76,7 +76,7 @@ describe('settle', () => {
     const sidecar = { FENCING_SIDECAR: 'true' }
     const shared = {
       store: { type: 'etcd', endpoints: ['http://127.0.0.1:2379'] },
-      advertise: '127.0.0.1:8080',
+      listen: '127.0.0.1:8080',
     }
     assert.match(warningsOf({ leases: {} }).join(), /^shutdownDelay is 5s.* lose their leases/)
     assert.match(warningsOf(shared, sidecar).join(), /^shutdownDelay is 5s.* kubelet/)
@@ -115,7 +115,7 @@ describe('settle', () => {
 describe('defaults', () => {
   test('an upstream and a path are enough, and everything else has the documented default', () => {
     assert.deepEqual(configOf(loadConfig({ env: {}, flags: FLAGS })), {
-      listen: { host: '0.0.0.0', port: 8080 },
+      listen: { host: '127.0.0.1', port: 8080 },
       tls: undefined,
       advertise: undefined,
       admin: { host: '127.0.0.1', port: 9901 },
@@ -187,6 +187,7 @@ describe('precedence', () => {
     upstream: { url: 'http://file:1', maxConnections: 7 },
     fence: { settle: '1s', maxWaiting: 5 },
   }
+  const noRoutes = { upstream: NEEDED.upstream }
   const env = {
     FENCING_PROXY_UPSTREAM_URL: 'http://env:2',
     FENCING_PROXY_FENCE_SETTLE: '2s',
@@ -217,16 +218,33 @@ describe('precedence', () => {
     assert.equal(config.data, 'd')
   })
 
-  test('--scope replaces every route of the file and of the environment', () => {
+  test('--scope, --declare and their variables are errors if the file has routes', () => {
+    for (const routes of [[{ path: '/a', settle: '2m' }], '/a', { path: '/a' }]) {
+      for (const [origin, others] of [
+        ['--scope', { flags: { scope: ['/a'] } }],
+        ['--declare', { flags: { declare: ['a'], observe: true } }],
+        ['FENCING_PROXY_SCOPE', { env: { FENCING_PROXY_SCOPE: '/a' } }],
+        ['FENCING_PROXY_DECLARE', { env: { FENCING_PROXY_DECLARE: 'a' } }],
+      ] as const) {
+        assert.match(
+          formatConfigError(errorOf(load({ ...NEEDED, routes }, others))),
+          new RegExp(`^routes: cannot be in the file together with .*${origin}; .*\\.yaml:\\d`),
+        )
+      }
+    }
+    for (const routes of [[], null]) configOf(load({ ...NEEDED, routes }, { flags: FLAGS }))
+  })
+
+  test('--scope replaces the routes of the environment', () => {
     const paths = (others: Partial<Sources>) =>
-      configOf(load(content, others)).routes.map(({ path }) => path)
+      configOf(load(noRoutes, others)).routes.map(({ path }) => path)
     const FENCING_PROXY_SCOPE = '/a/{x}, /b'
     assert.deepEqual(paths({ env: { FENCING_PROXY_SCOPE } }), ['/a/{x}', '/b'])
     const flags = { scope: ['/c', '/d/**'] }
     assert.deepEqual(paths({ env: { FENCING_PROXY_SCOPE }, flags }), ['/c', '/d/**'])
   })
 
-  test('--declare and its variable stand for one route, which replaces those of the file', () => {
+  test('--declare and its variable stand for one route', () => {
     const declare = ['maintenance', 'backup-{repo}', '/jobs/{job:int}']
     const { routes } = configOf(load({ ...NEEDED, routes: [{ path: '/**', declare }] }))
     for (const others of [
@@ -234,16 +252,16 @@ describe('precedence', () => {
       { flags: { declare: ['/jobs/{job:int}'] }, env: { FENCING_PROXY_DECLARE: 'other' } },
     ]) {
       const expected = [{ ...routes[0], declare: others.flags.declare }]
-      assert.deepEqual(configOf(load(content, others)).routes, expected)
+      assert.deepEqual(configOf(load(noRoutes, others)).routes, expected)
     }
     const list = declare.join(', ')
-    assert.deepEqual(configOf(load(content, { flags: { declare: [list] } })).routes, routes)
+    assert.deepEqual(configOf(load(noRoutes, { flags: { declare: [list] } })).routes, routes)
     const env = { FENCING_PROXY_DECLARE: list }
-    assert.deepEqual(configOf(load(content, { env })).routes, routes)
+    assert.deepEqual(configOf(load(noRoutes, { env })).routes, routes)
   })
 
   test('names and paths together are an error, from flags and from variables', () => {
-    const refusal = (others: Partial<Sources>) => errorOf(load(content, others)).allowed
+    const refusal = (others: Partial<Sources>) => errorOf(load(noRoutes, others)).allowed
     const [scope, declare] = [['/a'], ['a']]
     const [FENCING_PROXY_SCOPE, FENCING_PROXY_DECLARE] = ['/a', 'a']
     assert.match(refusal({ flags: { scope, declare } }), /^--scope and --declare cannot/)
@@ -263,8 +281,8 @@ describe('precedence', () => {
 
   test('an invalid name is reported with its flag or variable', () => {
     for (const pattern of ['', '[]', '*', 'backup-*', 'jobs/**', '{a']) {
-      assert.equal(errorOf(load(content, { flags: { declare: [pattern] } })).from, '--declare')
-      const { from } = errorOf(load(content, { env: { FENCING_PROXY_DECLARE: pattern } }))
+      assert.equal(errorOf(load(noRoutes, { flags: { declare: [pattern] } })).from, '--declare')
+      const { from } = errorOf(load(noRoutes, { env: { FENCING_PROXY_DECLARE: pattern } }))
       assert.equal(from, 'environment variable FENCING_PROXY_DECLARE')
     }
   })
@@ -557,8 +575,9 @@ routes:
 })
 
 describe('a store that replicas share', () => {
-  const POSTGRES = { ...NEEDED, store: { type: 'postgres' } }
-  const ETCD = { ...NEEDED, store: { type: 'etcd', endpoints: ['https://a:1'] } }
+  const REPLICA = { ...NEEDED, listen: '0.0.0.0:8080' }
+  const POSTGRES = { ...REPLICA, store: { type: 'postgres' } }
+  const ETCD = { ...REPLICA, store: { type: 'etcd', endpoints: ['https://a:1'] } }
   const postgres = (settings: object) =>
     load({ ...POSTGRES, store: { ...POSTGRES.store, ...settings } })
   const etcd = (settings: object) => load({ ...ETCD, store: { ...ETCD.store, ...settings } })
@@ -581,7 +600,7 @@ describe('a store that replicas share', () => {
   test('can be given by environment variables alone', () => {
     const common = { FENCING_PROXY_FENCE_SETTLE: '1m', FENCING_PROXY_STORE_SESSION_TTL: '7s' }
     const storeOf = (env: NodeJS.ProcessEnv) =>
-      configOf(load(NEEDED, { env: { ...common, ...env } })).store
+      configOf(load(REPLICA, { env: { ...common, ...env } })).store
     assert.deepEqual(
       storeOf({
         FENCING_PROXY_STORE_TYPE: 'postgres',
@@ -610,7 +629,7 @@ describe('a store that replicas share', () => {
   })
 
   test('that the environment names is not mixed with the one of the file', () => {
-    const routes = NEEDED
+    const routes = REPLICA
     const storeOf = (store: object, env: NodeJS.ProcessEnv) => {
       return configOf(load({ ...routes, store }, { env })).store
     }
@@ -638,7 +657,7 @@ describe('a store that replicas share', () => {
 
   test('has no keys of another type, and each is told where it belongs', () => {
     const told = (store: object) =>
-      errorsOf(load({ ...NEEDED, store }))
+      errorsOf(load({ ...REPLICA, store }))
         .map(({ path, allowed }) => `${path}: ${allowed}`)
         .join('\n')
     assert.match(
@@ -662,10 +681,10 @@ describe('a store that replicas share', () => {
     const flags = { data: 'd' }
     assert.equal(configOf(load(POSTGRES, { flags })).data, 'd')
     const store = { path: 'elsewhere/x.db' }
-    const config = configOf(load({ ...NEEDED, store }, { flags }))
+    const config = configOf(load({ ...REPLICA, store }, { flags }))
     assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: true })
-    assert.equal(configOf(load({ ...NEEDED, store })).data, 'elsewhere')
-    const apart = configOf(load({ ...NEEDED, store, data: 'e' }))
+    assert.equal(configOf(load({ ...REPLICA, store })).data, 'elsewhere')
+    const apart = configOf(load({ ...REPLICA, store, data: 'e' }))
     assert.deepEqual(
       [apart.data, apart.store.type === 'sqlite' && apart.store.path],
       ['e', store.path],
@@ -732,11 +751,11 @@ describe('a store that replicas share', () => {
 
   test('needs no fence.settle, and its errors are reported together with all others', () => {
     const store = { type: 'postgres', schema: 'pg_x' }
-    const paths = errorsOf(load({ ...NEEDED, store, fence: { maxWaiting: -1 }, listen: null })).map(
-      ({ path }) => path,
-    )
+    const paths = errorsOf(
+      load({ ...REPLICA, store, fence: { maxWaiting: -1 }, listen: null }),
+    ).map(({ path }) => path)
     assert.deepEqual(paths.sort(), ['fence.maxWaiting', 'listen', 'store.schema'])
-    configOf(load({ ...NEEDED, store: { type: 'postgres' } }))
+    configOf(load({ ...REPLICA, store: { type: 'postgres' } }))
   })
 
   test('a newer owner waits by default until a replica that died is given up', () => {
@@ -785,8 +804,8 @@ describe('a store that replicas share', () => {
     assert.equal(wrong(etcd({ secret: '/s' })), 'store.endpoints')
     assert.equal(wrong(postgres({ secret: '/s', url: 'postgres://a' })), 'store.url')
     assert.equal(wrong(postgres({ secret: '/s', passwordFile: '/p' })), 'store.passwordFile')
-    assert.equal(wrong(load({ ...NEEDED, store: { type: 'etcd' } })), 'store.endpoints')
-    configOf(load({ ...NEEDED, store: { type: 'etcd', secret: '/s' } }))
+    assert.equal(wrong(load({ ...REPLICA, store: { type: 'etcd' } })), 'store.endpoints')
+    configOf(load({ ...REPLICA, store: { type: 'etcd', secret: '/s' } }))
     assert.equal(wrong(etcd({ sessionTtl: '1s' })), 'store.sessionTtl')
   })
 })
@@ -1317,7 +1336,7 @@ describe('samples', () => {
     // Uncomment the keys that have no value by default.
     const everyKey: unknown = parse(
       full.replace(
-        /^( *)# ((tls|max|clients|cors|advertise|trustedProxies|methods|segments|leases|telemetry|  \w+): ?.*)$/gm,
+        /^( *)# ((listen|tls|max|clients|cors|advertise|trustedProxies|methods|segments|leases|telemetry|  \w+): ?.*)$/gm,
         '$1$2',
       ),
     )
@@ -1349,7 +1368,7 @@ describe('samples', () => {
       assert.deepEqual(Object.keys(tls), ['ca', 'cert', 'key', 'serverName'])
       // It stands in place of others.
       Reflect.deleteProperty(store, 'secret')
-      configOf(load({ ...NEEDED, store, fence: { settle: '1s' } }))
+      configOf(load({ ...NEEDED, store, listen: ':8080' }))
     }
   })
 })

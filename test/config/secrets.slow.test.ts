@@ -83,7 +83,13 @@ async function setUp(t: TestContext) {
     folder,
     address,
     tls,
-    base: { upstream: { url, tls }, tls, routes: ['/jobs/{job}'], fence: { settle: '1s' } },
+    base: {
+      listen: '127.0.0.1:0',
+      upstream: { url, tls },
+      tls,
+      routes: ['/jobs/{job}'],
+      fence: { settle: '1s' },
+    },
     postgres: { type: 'postgres', url: `postgres://fence@${address}/db?sslmode=verify-full` },
     etcd: { type: 'etcd', endpoints: [url], username: 'fence', passwordFile: cert },
   }
@@ -92,7 +98,7 @@ async function setUp(t: TestContext) {
 /** What `check` prints, and what `serve` prints, logs and serves. */
 async function outputOf(t: TestContext, file: object | string, env = {}): Promise<string> {
   const text = typeof file === 'string' ? file : JSON.stringify(file)
-  const loaded = loadConfig({ file: 'fencing.yaml', text, env, flags: { listen: '127.0.0.1:0' } })
+  const loaded = loadConfig({ file: 'fencing.yaml', text, env, flags: {} })
   if (!loaded.ok) return loaded.errors.map(formatConfigError).join('\n')
   const { settings, config } = loaded
   return [yamlOf(settings), ...(await checkWarnings(config)), await served(t, config)].join('\n')

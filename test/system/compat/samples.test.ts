@@ -80,10 +80,14 @@ async function assertWorks(t: TestContext, [command = '', ...args]: string[], so
 }
 
 function assertMeansTheSame(file: string, cli: string): void {
-  const check = (...paths: string[]) =>
-    [CLI, cli].map((each) => outputOf(each, 'check', '--config', file, ...paths))
-  const [now, old] = check().map((text): unknown => parse(text))
   const isUnset = (key: string) => !new RegExp(`^[^#\\n]*\\b${key}:`, 'm').test(read(file))
+  // The changelog's step, without which a sample with a shared store is refused.
+  const step = isUnset('listen') ? ['--listen', '0.0.0.0:8080'] : []
+  const check = (...paths: string[]) => [
+    outputOf(CLI, 'check', '--config', file, ...step, ...paths),
+    outputOf(cli, 'check', '--config', file, ...paths),
+  ]
+  const [now, old] = check().map((text): unknown => parse(text))
   assertIncludes(now, old, file, [...DELETED, ...NEW_DEFAULTS.filter(isUnset)])
   if (!file.includes('/frameworks/')) return
   const writes = TARGETS.flatMap((target) => [`PUT ${target}`, `POST ${target}`])
