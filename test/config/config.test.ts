@@ -1072,7 +1072,7 @@ describe('values', () => {
     assert.deepEqual(configOf(load({ ...NEEDED, leases: {} })).leases, defaults)
     const flags = { ...FLAGS, leases: true }
     assert.deepEqual(configOf(loadConfig({ env: {}, flags })).leases, defaults)
-    const { leases } = configOf(load({ ...NEEDED, leases: { maxWaiting: 0 } }, { flags }))
+    const { leases } = configOf(load({ leases: { maxWaiting: 0 } }, { flags }))
     assert.deepEqual(leases, { ...defaults, maxWaiting: 0 }, 'the flag changes nothing in the file')
   })
 

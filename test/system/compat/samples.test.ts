@@ -18,7 +18,7 @@ import { isInstalled, PATH } from '../../support/docs/recipe.ts'
 const DELETED = ['legacy']
 
 /** The settings whose defaults have changed, each with a step in the changelog. */
-const NEW_DEFAULTS = ['buffer', 'takeoverTimeout']
+const NEW_DEFAULTS = ['buffer', 'settleAfter', 'takeoverTimeout']
 
 const TARGETS = [
   '/jobs',
