@@ -1201,6 +1201,9 @@ components:
         endsBy:
           type: string
           description: When the proxy gives up on it, if the upstream stays silent until then.
+        isOverdue:
+          type: boolean
+          description: It has outlasted `responseTimeout`, and goes on without its client until `endsBy` at most.
         settleMs:
           type: number
           description: How long newer owners wait after `endsBy`.
@@ -1210,6 +1213,32 @@ components:
         replica:
           type: string
           description: The replica that handles the write, unless it is the responding one.
+    SettleCause:
+      anyOf:
+        - type: object
+          required:
+            - is
+            - status
+            - isSettleConfigured
+          properties:
+            is:
+              const: status
+            status:
+              type: number
+            isSettleConfigured:
+              type: boolean
+        - type: object
+          required:
+            - is
+          properties:
+            is:
+              const: overdue
+        - type: object
+          required:
+            - is
+          properties:
+            is:
+              const: unknown
     HistoryEntry:
       description: An entry as queries return it. All values are JSON.
       type: object
@@ -1327,6 +1356,8 @@ components:
                 type: string
               until:
                 type: string
+              cause:
+                $ref: '#/components/schemas/SettleCause'
           description: Writes that the upstream may still apply. Newer owners wait until the given time.
         settlingElsewhereUntil:
           type: string
@@ -2447,13 +2478,12 @@ components:
             type: string
           description: A few of the names that were refused, and that no route allows.
     RoutesGiven:
-      description: Routes from a flag or its environment variable. They replace those of the file.
+      description: Routes from a flag or its environment variable. A file then has none.
       type: object
       required:
         - flag
         - patterns
         - routes
-        - replacesFile
       properties:
         flag:
           anyOf:
@@ -2471,9 +2501,6 @@ components:
           items:
             type: string
           description: The same routes as YAML.
-        replacesFile:
-          type: boolean
-          description: Whether the file also contains routes, which then have no effect.
     Launch:
       description: How the responding proxy was started. Contains no credentials.
       type: object
@@ -2778,4 +2805,4 @@ components:
           description: Routes whose scopes may have new names.
         warning:
           type: string
-          description: Why a part of the file has no effect, or that there is no file.
+          description: Says that there is no file to reload.

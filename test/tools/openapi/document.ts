@@ -29,6 +29,7 @@ const types = new TypeSchemas(
   [
     'src/core/lease/schemas.ts',
     'src/diagnostics/views.ts',
+    'src/base/settle-cause.ts',
     'src/diagnostics/findings/finding.ts',
     'src/diagnostics/trouble.ts',
     'src/admin/prune.ts',
