@@ -4,6 +4,7 @@ import { leaderModel, type LeaderDefect } from './leader.ts'
 import { protocolModel } from './protocol.ts'
 import { FLOOR_DEFECTS, floorModel, type FloorDefect } from './prune-floor.ts'
 import { PRUNE_DEFECTS, pruneModel, type PruneDefect } from './prune.ts'
+import { ROLLBACK_DEFECTS, rollbackModel, type RollbackDefect } from './rollback.ts'
 import { severalModel, type SeveralDefect, type Tokens } from './several.ts'
 import type { Defect, Faults, Options } from './state.ts'
 
@@ -88,6 +89,11 @@ function floor(defect?: FloorDefect): Case {
   return { name: defect ?? 'prune-below', expected, run: () => explore(floorModel(defect)) }
 }
 
+function rollback(defect?: RollbackDefect): Case {
+  const expected = defect === undefined ? 'holds' : 'unsafe'
+  return { name: defect ?? 'rollback', expected, run: () => explore(rollbackModel(defect)) }
+}
+
 export const CASES: readonly Case[] = [
   protocol('crash-and-stop', { crashes: 1, stops: 1 }),
   protocol('pause', { pauses: 1 }),
@@ -130,6 +136,8 @@ export const CASES: readonly Case[] = [
   ...PRUNE_DEFECTS.map(prune),
   floor(),
   ...FLOOR_DEFECTS.map(floor),
+  rollback(),
+  ...ROLLBACK_DEFECTS.map(rollback),
 ]
 
 /** These run only when they are named. */

@@ -20,6 +20,9 @@ for (const name of [
   'floor-admits-its-token',
   'prune-below',
   'floor-ignores-histories',
+  'rollback',
+  'eviction-hides-loss',
+  'resume-is-a-loss',
 ]) {
   const skip = LONG.includes(name) && LONG_ROUND
   test(`the protocol model gives the expected verdict for ${name}`, { skip }, () => {
