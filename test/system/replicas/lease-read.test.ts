@@ -4,7 +4,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { command, runJob, stop } from '../../support/cli/operator.ts'
 import { conditionsOf } from '../../support/diagnostics/conditions.ts'
 import { until, write } from '../../support/harness.ts'
-import { acquire, leased, renew } from '../../support/lease/asks.ts'
+import { acquire, leased, lookUp, renew } from '../../support/lease/asks.ts'
 import type { Started } from '../../support/program.ts'
 import { NO_ETCD, startEtcd } from '../../support/stores/etcd/server.ts'
 import {
@@ -14,7 +14,7 @@ import {
   type PostgresServer,
 } from '../../support/stores/postgres/server.ts'
 import { startSwitch } from '../../support/stores/switch.ts'
-import { startFleet, type SharedStore } from './fleet.ts'
+import { overEach, startFleet, type SharedStore } from './fleet.ts'
 
 const SCOPE = '/jobs/17'
 const LONG = { scope: SCOPE, ttl: '10m' }
@@ -138,6 +138,26 @@ describe('a new leader over PostgreSQL', { skip: WITHOUT_POSTGRES }, () => {
     await until(async () => !(await conditionsOf(healthy)).includes('warning store_warning'))
     await stop(healthy)
     assert.equal(await decision(limited), 409)
+  })
+})
+
+overEach(1, (server) => {
+  test('a leader that loses its reads before the first request still grants a lease', async (t) => {
+    const store = server().store('no_reads')
+    const reads = portOf(store.type === 'etcd' ? store.endpoints?.[0] : store.url)
+    const network = await startSwitch(t, reads)
+    const join = await joining(t)
+    const leader = await join(
+      store.type === 'etcd'
+        ? { ...store, endpoints: [`http://127.0.0.1:${network.port}`] }
+        : { ...store, ...postgresAt(network.port) },
+    )
+    // A lookup waits for the leader's read, and needs no key.
+    assert.equal((await lookUp(leader.port, SCOPE)).status, 404)
+    network.onSent = (chunk, client) => {
+      if (chunk.includes('sealing')) client.destroy()
+    }
+    assert.equal((await acquire(leader.port, LONG)).status, 201)
   })
 })
 

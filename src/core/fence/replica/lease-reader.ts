@@ -20,12 +20,15 @@ const MAX_GIVE_WAY_MS = 60_000
 const MAX_ABSTAIN_MS = 2_000
 
 /**
- * Reads the leases for the leader of a shared store. Reads use another connection than commits, so
- * they can fail or be outdated while the session stays valid. Nothing else would notice that.
+ * Reads the leases and the sealing key for the leader of a shared store. Reads use another
+ * connection than commits, so they can fail or be outdated while the session stays valid. Nothing
+ * else would notice that.
  */
 export class LeaseReader {
   /** Called when this replica gives up the leadership, because it cannot read. */
   onGivingWay: ((error: StoreError) => void) | undefined
+  /** Loads the sealing key, without which a leader can grant nothing. Rejects with a `StoreError`. */
+  loadKey: (() => Promise<unknown>) | undefined
   readonly #store: Store
   readonly #protocol: Protocol
   readonly #loop: CommitLoop
@@ -68,7 +71,9 @@ export class LeaseReader {
     try {
       const rows = await this.#store.leases(after, limit, election.leadership)
       // Only the last page completes a read.
-      if (rows.length < limit && isCurrent()) this.#succeeded()
+      if (rows.length >= limit) return rows
+      await this.loadKey?.()
+      if (isCurrent()) this.#succeeded()
       return rows
     } catch (error) {
       if (error instanceof StoreError && isCurrent()) this.#failed(error)

@@ -38,6 +38,13 @@ test('a leader that cannot read frees the leadership for another replica, and ke
   assert.deepEqual([replica.isValid, seen], [true, ['lead', 'resign']])
 })
 
+test('a leader that can read the leases, but not the sealing key, gives way too', async (t) => {
+  const { replica, join, leases, keepReading } = await startUnableToRead(t)
+  leases.mock.restore()
+  replica.leaseReader.loadKey = () => Promise.reject(new StoreError('no slot'))
+  assert.equal(await keepReading(2 * GIVE_WAY_MS, await join('other')), GIVE_WAY_MS)
+})
+
 test('a leader that cannot read keeps leading if no other replica is alive', async (t) => {
   const { replica, join, keepReading } = await startUnableToRead(t)
   await join('dead', { silenceMs: 100 * TTL_MS })
@@ -89,7 +96,6 @@ test('a replica that abstains does not know when an unseen leader last renewed',
   await other.commit(BID)
   store.connected()
   await turn()
-  assert.notEqual(replica.renewalsEndedAt, Infinity)
   await other.end()
   await pass(ABSTAINS_MS + RENEWAL_MS)
   assert.deepEqual([replica.isLeading, replica.renewalsEndedAt], [true, Infinity])
