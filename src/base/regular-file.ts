@@ -1,3 +1,4 @@
+import { statSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { decodeText, tooLarge } from './text-file.ts'
 
@@ -15,4 +16,9 @@ export async function readRegularFile(path: string): Promise<string> {
   }
   if (found.size > MAX_FILE_BYTES) throw tooLarge(MAX_FILE_BYTES)
   return decodeText(await readFile(path))
+}
+
+/** For a file that SQLite or a synchronous call will open. Opening a named pipe can block forever. */
+export function isPipe(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isFIFO() === true
 }

@@ -4,11 +4,10 @@
  * for each connection, because passwords and certificates rotate.
  */
 import { existsSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { codeOf } from '../base/errors.ts'
+import { readRegularFile } from '../base/regular-file.ts'
 import { describePath, readFailureAt } from '../base/secrets.ts'
-import { decodeText } from '../base/text-file.ts'
 import { StoreError } from '../core/store/store.ts'
 
 /** Paths of PEM files. */
@@ -50,7 +49,7 @@ export function invalidSecret(folder: string, problem: string): StoreError {
 /** Returns '' for a missing file. Strips trailing line breaks, which are usually accidental. */
 export async function readValue(folder: string, name: string): Promise<string> {
   try {
-    return decodeText(await readFile(join(folder, name))).replace(/[\r\n]+$/, '')
+    return (await readRegularFile(join(folder, name))).replace(/[\r\n]+$/, '')
   } catch (error) {
     if (codeOf(error) === 'ENOENT') return ''
     throw unreadable('store.secret', join(folder, name), error)

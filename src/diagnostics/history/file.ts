@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf, messageOf } from '../../base/errors.ts'
 import { makeFolderSync } from '../../base/folder.ts'
+import { isPipe } from '../../base/regular-file.ts'
 import { retain } from '../../base/sqlite-objects.ts'
 import {
   HistoryError,
@@ -254,6 +255,8 @@ const ALMOST_FULL = 'the disk is almost full; free some space'
 const SUFFIXES = ['', '-wal', '-shm']
 
 function openFile(path: string): Database.Database {
+  const pipe = [...SUFFIXES, '-journal'].map((suffix) => path + suffix).find(isPipe)
+  if (pipe !== undefined) throw Object.assign(new Error(`${pipe} is a pipe`), { code: 'EFTYPE' })
   try {
     // SQLite would make the file world-readable, and the `-wal` inherits its mode. An existing file
     // must not be opened here: it may be the store, and closing it would drop the store's lock.

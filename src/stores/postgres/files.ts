@@ -3,11 +3,11 @@
  * files.
  */
 import { existsSync } from 'node:fs'
-import { readFile, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { userInfo } from 'node:os'
 import { isAbsolute, join, resolve } from 'node:path'
+import { readRegularFile } from '../../base/regular-file.ts'
 import { MASK } from '../../base/secrets.ts'
-import { decodeText } from '../../base/text-file.ts'
 import { PARAMETERS, type ConnectionParameters } from '../../config/postgres-parameters.ts'
 import { parsePostgresUrl } from '../../config/postgres-url.ts'
 import { invalidSecret, readSetting, readValue } from '../secret.ts'
@@ -78,11 +78,6 @@ function pathIn(folder: string, name: string): string {
   return isAbsolute(name) || existsSync(path) ? path : resolve(folder, MASK)
 }
 
-/** Unlike `readRegularFile`, this also reads a pipe. */
-export async function readText(path: string): Promise<string> {
-  return decodeText(await readFile(path))
-}
-
 /** Reads a section of the user's service file, or else of the system's. */
 export async function readService(name: string): Promise<ConnectionParameters> {
   const { PGSERVICEFILE, PGSYSCONFDIR = '/etc/postgresql-common' } = process.env
@@ -92,7 +87,7 @@ export async function readService(name: string): Promise<ConnectionParameters> {
     existsSync(system) && system,
   ]) {
     if (!file) continue
-    const text = await readSetting('the service file (PGSERVICEFILE)', file, readText)
+    const text = await readSetting('the service file (PGSERVICEFILE)', file, readRegularFile)
     const lines = text.split('\n').map((line) => line.trim())
     const start = lines.findIndex((line) => line.startsWith(`[${name}]`))
     if (start === -1) continue
@@ -133,7 +128,8 @@ export async function readPassfile(
     throw new StoreError(`other users have access to the passfile ${file}. Give it the mode 0600`)
   }
   const unescape = (text = '') => text.replace(/\\(.)/g, '$1')
-  for (const line of (await readText(file)).split(/\r?\n/)) {
+  const text = await readSetting('the passfile', file, readRegularFile)
+  for (const line of text.split(/\r?\n/)) {
     const columns = PASSFILE_LINE.exec(line)?.slice(1)
     if (columns === undefined) continue
     if (keys.every((key, i) => columns[i] === '*' || key.includes(unescape(columns[i])))) {

@@ -4,6 +4,7 @@
  * changes need no restart.
  */
 import { isIP } from 'node:net'
+import { readRegularFile } from '../../base/regular-file.ts'
 import { containsLogin } from '../../base/secrets.ts'
 import {
   PARAMETERS,
@@ -11,7 +12,7 @@ import {
   type ConnectionParameters,
 } from '../../config/postgres-parameters.ts'
 import { isPort } from '../../config/postgres-url.ts'
-import { readSecret, readService, readText, readUrl, systemUser } from './files.ts'
+import { readSecret, readService, readUrl, systemUser } from './files.ts'
 import { findTlsFiles, readSetting, type TlsFiles } from '../secret.ts'
 import { StoreError } from '../../core/store/store.ts'
 
@@ -88,7 +89,7 @@ export async function readEndpoints(
   }
   parameters.sslmode = sslMode(parameters)
   if (passwordFile !== undefined) {
-    const text = await readSetting('store.passwordFile', passwordFile, readText)
+    const text = await readSetting('store.passwordFile', passwordFile, readRegularFile)
     parameters.password = text.replace(/\r?\n$/, '')
   }
   return toEndpoints(parameters, tls?.serverName)
