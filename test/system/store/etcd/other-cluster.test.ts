@@ -91,6 +91,14 @@ describe('etcd, with an endpoint of another cluster', { skip: NO_ETCD }, () => {
     await assert.rejects(store.lease(SCOPE), OTHER_CLUSTER)
   })
 
+  test('a restored copy that has the session, but not its last commit, is not believed', async (t) => {
+    const { store, other, replica } = await startSplit(t)
+    await new Replica(other, replica.session).commit({ opens: 'about' })
+    await replica.commit()
+    await assert.rejects(store.lease(SCOPE), OTHER_CLUSTER)
+    await assert.rejects(store.sealingKey(randomBytes(KEY_BYTES)), OTHER_CLUSTER)
+  })
+
   test('a replica inspects and halts the cluster that gets its commits', async (t) => {
     const { store, own, other, replica } = await startSplit(t)
     const { sessions } = await store.inspect()
