@@ -21,12 +21,15 @@ const EMPTY = {
   leaseDeletes: [],
 }
 
+const LOST: Explanation = {
+  fact: 'the shared store has lost data that it had acknowledged',
+  steps: [{ text: 'Check its servers.' }, ...LOCK_OUT_AT_REPLICAS],
+}
+
 const REFUSALS: Readonly<Record<RefusedCommit['refused'], string | Explanation>> = {
   evicted: 'the same command has begun elsewhere, or this one stalled; run it again',
-  lost: {
-    fact: 'the shared store has lost data that it had acknowledged',
-    steps: [{ text: 'Check its servers.' }, ...LOCK_OUT_AT_REPLICAS],
-  },
+  lost: LOST,
+  'lost-and-evicted': LOST,
   halted: {
     fact: 'the shared store has lost marks, and refuses commits until it is resumed',
     steps: LOCK_OUT_AT_REPLICAS,

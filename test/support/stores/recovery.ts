@@ -23,6 +23,28 @@ export function recoveryContract(open: (t: TestContext) => Promise<SharedStore>)
     )
   })
 
+  for (const by of ['another session', 'itself', 'a resume']) {
+    test(`a session that was evicted by ${by} learns whether the store had its acknowledged commit`, async (t) => {
+      const store = await open(t)
+      const replica = await join(store)
+      // The number has several digits, and differs in decimal and in hex.
+      replica.number = 99n
+      await replica.commit()
+      if (by === 'itself') await replica.end()
+      else if (by === 'a resume') await resumeNow(store, 1n)
+      else {
+        const { session, number } = replica
+        await (await join(store)).commit({ evicts: [{ session, number }] })
+      }
+      const last = replica.number
+      const refusalAfter = async (acknowledged: bigint) =>
+        (await store.commit(replica.draft({ acknowledged }))).refused
+      assert.equal(await refusalAfter(last - 1n), 'evicted')
+      assert.equal(await refusalAfter(last), 'evicted')
+      assert.equal(await refusalAfter(last + 1n), 'lost-and-evicted')
+    })
+  }
+
   test('a halt, a prune and a resume lower neither floor, and only a resume ends a halt', async (t) => {
     const store = await open(t)
     const state = async () => {

@@ -8,17 +8,25 @@
  */
 import { highest, type Token } from '../../../base/token.ts'
 import { keepStopped } from '../../../base/stop-advice.ts'
-import type { Inspection, SharedStore } from '../../store/store.ts'
+import type { Inspection, RefusedCommit, SharedStore } from '../../store/store.ts'
 
 export const MARKS_MISSING = `the store has lost marks, so stale writes could pass, even after a restore. When you stop the replicas, ${keepStopped('them')}. If it is only the wrong store, and no new owner has written with it, stop all replicas before the right one returns, and wait for as long as the API can take to apply a write before you start them. Otherwise, or if that is too late, stop them, give the workers and token.max a generation N above that of every token so far, and then run: fencing-proxy store resume --generation N`
 
 type HaltState =
   /** The replica knows of no loss since the last resume. */
   | 'none'
+  /** The store has lost commits and evicted the replica. An inspection will show if it was resumed. */
+  | 'suspected'
   /** The replica has seen a loss, and has yet to halt the store for the other replicas. */
   | 'unrecorded'
   /** The store was halted, and the replica waits for a resume. */
   | 'recorded'
+
+const STATE_AFTER = {
+  lost: 'unrecorded',
+  'lost-and-evicted': 'suspected',
+  halted: 'recorded',
+} as const
 
 export class Halt {
   #state: HaltState = 'none'
@@ -33,8 +41,9 @@ export class Halt {
     return this.#state !== 'none'
   }
 
+  /** Whether this replica may be the only one that knows of a loss. */
   get isUnrecorded(): boolean {
-    return this.#state === 'unrecorded'
+    return this.#state === 'unrecorded' || this.#state === 'suspected'
   }
 
   opened(session: string): void {
@@ -42,8 +51,8 @@ export class Halt {
   }
 
   /** Begins the halt, because the store has lost commits or is already halted. */
-  begin(why: 'lost' | 'halted'): void {
-    this.#state = why === 'lost' ? 'unrecorded' : 'recorded'
+  begin(why: Exclude<RefusedCommit['refused'], 'evicted'>): void {
+    this.#state = STATE_AFTER[why]
   }
 
   /** Begins or ends the halt, according to the store's present state. */
@@ -55,19 +64,20 @@ export class Halt {
       this.#state = 'unrecorded'
     } else if (isHalted) {
       this.#state = 'recorded'
-    } else if (this.#state === 'recorded') {
+    } else if (this.#state === 'recorded' || this.#state === 'suspected') {
       if (this.#lacksResume(inspection)) this.#state = 'unrecorded'
       else if (stored > known) this.#state = 'none'
       // The same floor with an unknown key comes from a resume with the same generation, or from a
       // backup. The replica cannot tell which. So it stays halted, but does not halt the store.
+      else this.#state = 'recorded'
     }
     if (!this.isActive) this.#key = sealingKey
   }
 
   #lacksResume({ floor, sessions, sealingKey }: Inspection): boolean {
     const hasOldSession = sessions.some(({ session }) => session === this.#session)
-    const hasOldKey = sealingKey !== undefined && this.#key?.equals(sealingKey) === true
-    return floor === undefined || hasOldSession || hasOldKey
+    const hasNoNewKey = sealingKey === undefined || this.#key?.equals(sealingKey) === true
+    return floor === undefined || hasOldSession || hasNoNewKey
   }
 
   /**
@@ -76,7 +86,7 @@ export class Halt {
    * restored backup for that of a resume. Rejects with a `StoreError`.
    */
   async record(store: SharedStore): Promise<void> {
-    if (!this.isUnrecorded) return
+    if (this.#state !== 'unrecorded') return
     await store.halt(MARKS_MISSING, this.#floor)
     this.#state = 'recorded'
   }

@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import { Replica } from '../../../../src/core/fence/replica/replica.ts'
 import { StoreError } from '../../../../src/core/store/store.ts'
 import { ManualClock, SILENT } from '../../../support/simulation/world.ts'
+import { join } from '../../../support/stores/maintenance.ts'
 import { resumeNow } from '../../../support/stores/session.ts'
 import { sequencesOf } from '../../../support/sequences.ts'
 import { MemoryStore } from '../../../support/stores/memory.ts'
@@ -53,6 +54,15 @@ class Site {
   async resume(generation: bigint): Promise<void> {
     await resumeNow(this.store, generation)
     await this.renew()
+  }
+
+  /** Evicts all sessions of a store, as a new replica does while the others are paused. */
+  async evictAll(store = this.store): Promise<MemoryStore> {
+    const { sessions } = await store.inspect()
+    const other = await join(store)
+    await other.commit({ evicts: sessions })
+    await other.end()
+    return store
   }
 
   async isHalted(): Promise<boolean> {
@@ -131,6 +141,78 @@ test('a resume that is lost just before the session opens does not end the halt'
   site.store.commit = (commit) => (site.store = new MemoryStore()).commit(commit)
   await site.resume(1n)
   assert.deepEqual([replica.isValid, await site.isHalted()], [false, true])
+})
+
+for (const [before, prepare] of [
+  ['new', () => Promise.resolve()],
+  ['resumed', (store) => resumeNow(store, 1n)],
+  ['migrated', (store) => store.importGeneration(1n)],
+] satisfies [string, (store: MemoryStore) => Promise<void>][]) {
+  test(`a replica halts a backup of a ${before} store that has evicted it`, async () => {
+    const site = new Site()
+    await prepare(site.store)
+    const replica = await site.join()
+    await site.replace(await site.evictAll(await site.backUp()))
+    assert.deepEqual([replica.isValid, site.halts, await site.isHalted()], [false, 1, true])
+    await site.resume(2n)
+    assert.ok(replica.isValid)
+  })
+}
+
+test('an eviction at the last commit is no loss, also after a migration', async () => {
+  const site = new Site()
+  const replica = await site.join()
+  await site.store.importGeneration(1n)
+  await site.replace(await site.evictAll())
+  assert.deepEqual([replica.isValid, site.halts], [true, 0])
+})
+
+for (const evicter of ['the resume', 'another replica']) {
+  test(`a replica reports no loss at a resumed backup in which ${evicter} has evicted it`, async () => {
+    const site = new Site()
+    const replica = await site.join()
+    const backup = await site.backUp()
+    if (evicter === 'another replica') await site.evictAll(backup)
+    await resumeNow(backup, 1n)
+    await site.replace(backup)
+    assert.deepEqual([replica.isValid, site.halts], [true, 0])
+  })
+}
+
+test('a backup that was resumed with its own generation halts the evicted replica, but not the store', async () => {
+  const site = new Site()
+  await site.resume(1n)
+  const replica = await site.join()
+  const backup = await site.backUp()
+  await resumeNow(backup, 1n)
+  await site.replace(backup)
+  assert.deepEqual([replica.isValid, site.halts, await site.isHalted()], [false, 1, false])
+})
+
+test('an evicted replica does not join a backup that loses its resume just before the session opens', async () => {
+  const site = new Site()
+  const replica = await site.join()
+  const backup = await site.backUp()
+  const resumed = backup.copy()
+  await resumeNow(resumed, 1n)
+  const commit = resumed.commit.bind(resumed)
+  resumed.commit = (next) =>
+    next.opens === undefined ? commit(next) : (site.store = backup).commit(next)
+  await site.replace(resumed)
+  assert.deepEqual([replica.isValid, await site.isHalted()], [false, true])
+})
+
+test('a replica whose last commit finds a backup that has evicted it reports the loss, or fails', async () => {
+  const site = new Site()
+  const [first, second] = [await site.join(), await site.join()]
+  const backup = await site.evictAll(await site.backUp())
+  site.store = backup.copy()
+  await first.stop(true)
+  assert.deepEqual([site.halts, await site.isHalted()], [1, true])
+
+  site.store = backup
+  backup.inspect = () => Promise.reject(new StoreError('no response'))
+  await assert.rejects(second.stop(true), /no response/)
 })
 
 test('a replica whose last commit finds a loss reports it, and halts the store', async () => {
