@@ -12,6 +12,7 @@ import { StoreError, type Store } from '../../../src/core/store/store.ts'
 import { MemoryStore } from '../../support/stores/memory.ts'
 import {
   ROUTE,
+  SHORT_TIMEOUT,
   connect,
   gate,
   listenOn,
@@ -20,6 +21,7 @@ import {
   startProxy,
   until,
   write,
+  type Overrides,
   type Upstream,
   type TestProxy,
 } from '../../support/harness.ts'
@@ -95,19 +97,24 @@ const SHARED = {
   store: { type: 'postgres', schema: 'fencing', sessionTtlMs: SESSION_TTL_MS },
 } as const
 
-async function startNode(t: TestContext, store: MemoryStore, upstream: Upstream): Promise<Node> {
+async function startNode(
+  t: TestContext,
+  store: MemoryStore,
+  upstream: Upstream,
+  more: Overrides = {},
+): Promise<Node> {
   const link = new Link(store)
-  const proxy = await startProxy(t, upstream.url, SHARED, link.builders)
+  const proxy = await startProxy(t, upstream.url, { ...SHARED, ...more }, link.builders)
   return Object.assign(proxy, { link })
 }
 
 /** Two replicas in this process. The first one is the leader. */
-async function startTwo(t: TestContext, upstream?: Upstream) {
+async function startTwo(t: TestContext, upstream?: Upstream, more?: Overrides) {
   const store = new MemoryStore()
   const api = upstream ?? (await startUpstream(t))
-  const leader = await startNode(t, store, api)
+  const leader = await startNode(t, store, api, more)
   await until(() => leads(leader))
-  const other = await startNode(t, store, api)
+  const other = await startNode(t, store, api, more)
   await until(async () => (await lookUp(other.port, SCOPE)).status === 404, 'they have met')
   return { store, leader, other }
 }
@@ -340,7 +347,7 @@ describe('a leader that does not respond correctly', () => {
 
 describe('when another replica becomes the leader', () => {
   test('leases go on, their scopes stay taken, and no token is issued twice', async (t) => {
-    const { leader, other } = await startTwo(t)
+    const { leader, other } = await startTwo(t, undefined, SHORT_TIMEOUT)
     const kept = await leased(leader.port, { scope: SCOPE, ttl: '5s' })
     const given = await leased(leader.port, { scope: '/jobs/18', ttl: '1m' })
     const ended = await leased(leader.port, { scope: '/jobs/19', ttl: '1m' })
