@@ -67,6 +67,8 @@ test('a write that outlasts responseTimeout is a finding until the limit is rais
 test('evidence against a time limit ends after 26 hours', async (t) => {
   const it = await stage(t, { upstream: { responseTimeout: '300ms' } })
   await it.send('PUT /jobs/17/hang', 1)
+  it.api.seen[0]?.res.end()
+  await until(() => it.log.some(({ event }) => event === 'overdue_write_ended'))
   await it.send('PUT /jobs/17/state', 1)
   it.pass(25 * HOUR)
   await it.expect('action response_timeout')

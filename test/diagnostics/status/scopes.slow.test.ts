@@ -25,16 +25,16 @@ test('a change of owner under a long settle is a warning', async (t) => {
   assert.equal(code, 0)
 })
 
-test('show names the setting that ends the wait after a 202, unless it is set', async (t) => {
-  for (const settle of ['auto', '1m']) {
+for (const settle of ['auto', '1m']) {
+  test(`show explains the wait after a 202, and advises settle only if that is missing: ${settle}`, async (t) => {
     const it = await stage(t, { fence: { settle, takeoverTimeout: '50ms' } })
     await it.send('PUT /jobs/17/status202', 41)
     assert.equal((await it.send('PUT /jobs/17/state', 42)).status, 503)
     const { text } = await it.run('show /jobs/17')
     assert.match(text, /After a 202, the API gets time to finish/)
     assert.equal(text.includes('To shorten later waits, set settle'), settle === 'auto', text)
-  }
-})
+  })
+}
 
 test('status names an overdue write and the latest end of its wait, whether or not anyone waits', async (t) => {
   const it = await stage(t, {

@@ -53,7 +53,7 @@ describe('in an incident', () => {
   const ends: (() => unknown)[] = []
   let incident: Incident
   before(async () => {
-    incident = await startIncident({ after: (end) => ends.push(end) }, { stuckSettle: '1s' })
+    incident = await startIncident({ after: (end) => ends.push(end) })
   })
   after(async () => {
     for (const end of ends.reverse()) await end()
@@ -144,9 +144,13 @@ describe('in an incident', () => {
     const refused = workers['worker-x'].tells('/jobs/204', 'stale')
     workers['worker-x'].resume()
     await refused
-    // After a restart of the API, the new owner goes on.
-    const goesOn = workers['worker-c'].tells('/jobs/17', 'accepted')
+    // A restart of the API ends the old write, which then only has to settle.
     await api.begin({ scope: '/jobs/17', does: 'respond' })
-    await goesOn
+    await until(async () => {
+      const response = await fetch(`${incident.adminUrl}scopes`)
+      const { scopes } = (await response.json()) as { scopes: ScopeRow[] }
+      const row = scopes.find(({ scope }) => scope === '/jobs/17')
+      return row?.inFlight === 0 && row.settlingUntil !== null
+    })
   })
 })

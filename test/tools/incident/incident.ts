@@ -38,8 +38,6 @@ export interface Times {
   readonly settle?: string
   /** `/jobs/17` is stuck for ten times this. */
   readonly responseTimeout?: string
-  /** The `settle` of `/jobs/17`, if it differs. */
-  readonly stuckSettle?: string
 }
 
 export const QUIET = ['/jobs/3', '/jobs/12', '/jobs/45', '/jobs/118']
@@ -54,13 +52,12 @@ export async function startIncident(lifetime: Lifetime, times: Times = {}): Prom
   lifetime.after(() => guard.end())
 
   const api = await startApi(guard)
-  const { settle = '10m', responseTimeout = '1h', stuckSettle } = times
-  const stuck = stuckSettle === undefined ? [] : [{ path: '/jobs/17/**', settle: stuckSettle }]
+  const { settle = '10m', responseTimeout = '1h' } = times
   const program = await runProgram(lifetime, api.url, {
     folder,
     settings: {
       upstream: { responseTimeout },
-      routes: [...stuck, { path: '/jobs/{job:int}/**' }],
+      routes: [{ path: '/jobs/{job:int}/**' }],
       fence: { settle },
       leases: {},
     },
