@@ -2,9 +2,7 @@
 #
 #   fencing-proxy serve --upstream http://127.0.0.1:9000 --observe
 #
-# docs/start/adoption.md has the steps. To enforce, stop all writes, and wait for the time that
-# `fencing-proxy status` prints. Then remove the lines with mode: observe and unmatchedWrites, and reload.
-# Wait as long again before the workers continue.
+# docs/start/adoption.md has the steps. To enforce, remove the lines with mode: observe and unmatchedWrites, and reload.
 upstream:
   url: http://127.0.0.1:9000
 routes:

@@ -22,10 +22,6 @@ export const STOP_REPLICAS: Step = { text: `Stop all replicas, and ${keepStopped
 export const OTHER_STORE =
   'If that leads to another store, stale tokens pass. See "Reload" in the manual.'
 
-/** Ends the advice to enforce. Nobody can pause a stale worker, so it can write until the change. */
-export const WAIT_AGAIN =
-  'If the proxy ran meanwhile, wait as long again before the workers continue.'
-
 /** Ends a last step that runs a command. That step must not read as the time to start the proxy. */
 export const THEN_ITS_STEPS = 'and follow its steps before you start any proxy'
 

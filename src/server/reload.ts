@@ -61,6 +61,7 @@ export class Reloader {
     this.#stopWatching = this.#watch()
     const needRestart = needingRestart(wanted, config)
     logReload(conditions, renamed, needRestart)
+    this.#components.logUnfencedWait()
     logWarnings(conditions, settings.current, this.#components)
     history.note({ event: 'reloaded' })
     void this.#components.recording.marks.check()

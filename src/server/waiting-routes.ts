@@ -1,8 +1,12 @@
-/** Reports the routes whose writes wait after a rename. Such writes have reached no scope yet. */
+/**
+ * Reports the routes whose writes wait after a rename, or because the route has begun to enforce.
+ * Such writes have reached no scope yet.
+ */
 import type { Conditions } from '../base/conditions.ts'
 import { unique } from '../base/lists.ts'
+import { beginsToEnforce } from '../base/scope-naming.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
-import type { ScopeRenames } from '../core/fence/scope-renames.ts'
+import type { DrainCause, ScopeRenames } from '../core/fence/scope-renames.ts'
 import type { LiveSettings } from './settings.ts'
 
 interface Sources {
@@ -11,14 +15,27 @@ interface Sources {
   readonly replica: Replica
 }
 
-const DRAINING = 'these routes wait until the writes from before the reload have ended and settled'
+const DRAINING: Record<DrainCause, string> = {
+  renamed: 'these routes wait until the writes from before the reload have ended and settled',
+  unfenced:
+    'these routes have begun to enforce, and wait until the unfenced writes from before the reload have ended and settled',
+  unknown:
+    'these routes wait as after a crash, because the proxy started without its store, and an earlier run may have forwarded writes without fencing',
+}
 const DISPUTED =
   'these routes refuse writes while another replica or an earlier run may write under other scope names'
+const UNFENCED_ELSEWHERE =
+  'these routes refuse writes until no other replica or earlier run forwards them without fencing, and those writes have settled'
 
-export function reportWaitingRoutes(
-  { settings, renames, replica }: Sources,
-  conditions: Conditions,
-): void {
+/** Whether a session that this one waits for does not enforce the route. */
+export function isUnfencedElsewhere({ settings, replica }: Sources, route: string): boolean {
+  const { announced } = settings.current
+  return replica.disputedNames.some((other) => beginsToEnforce(announced, other, route))
+}
+
+/** Returns a function that logs a wait for unfenced writes at once. Call it after a reload. */
+export function reportWaitingRoutes(sources: Sources, conditions: Conditions): () => void {
+  const { settings, renames, replica } = sources
   const enforced = () =>
     unique(
       settings.current.config.routes.flatMap(({ path, mode }) => (mode === 'enforce' ? path : [])),
@@ -36,13 +53,20 @@ export function reportWaitingRoutes(
     }
     conditions.addCheck(check)
     replica.onSessionsChanged(check)
+    return check
   }
-  watch(DRAINING, () =>
-    renames.isDraining ? enforced().filter((route) => renames.holdsAny([route])) : [],
-  )
+  const watchDrain = (cause: DrainCause) =>
+    watch(DRAINING[cause], () =>
+      renames.drainCause === cause ? enforced().filter((route) => renames.holdsAny([route])) : [],
+    )
+  const disputed = () => enforced().filter((route) => replica.disputes(route))
   watch(DISPUTED, () => {
     // The session of a command such as `store resume` blocks all routes too, but renames nothing.
     const isRename = replica.disputedNames.some(({ names }) => Object.keys(names).length > 0)
-    return isRename ? enforced().filter((route) => replica.disputes(route)) : []
+    return isRename ? disputed().filter((route) => !isUnfencedElsewhere(sources, route)) : []
   })
+  watch(UNFENCED_ELSEWHERE, () => disputed().filter((route) => isUnfencedElsewhere(sources, route)))
+  watchDrain('renamed')
+  watchDrain('unknown')
+  return watchDrain('unfenced')
 }

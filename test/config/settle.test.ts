@@ -38,7 +38,7 @@ test('a short list and a short settle get no warning', async (t) => {
   assert.deepEqual(await warningsOf(t, { fence: { settle: '1s', settleAfter: [201] } }), [])
 })
 
-test('the warning of --observe names the pause before enforcing', async (t) => {
+test('the warning of --observe says how to enforce', async (t) => {
   const [warning = ''] = await warningsOf(t, {}, { observe: true })
-  assert.match(warning, /stop all writes, wait .*, and then restart without the flag/)
+  assert.match(warning, /To enforce, restart without the flag/)
 })

@@ -1,10 +1,8 @@
 /** Follows a merge of scopes, and enforcing by a reload, while a stale worker keeps sending. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { setTimeout as pause } from 'node:timers/promises'
-import type { FileSettings } from '../../src/config/config.ts'
 import { openTerminal } from '../diagnostics/remedies/terminal.ts'
-import { command, runJob, stop } from '../support/cli/operator.ts'
+import { runJob, stop } from '../support/cli/operator.ts'
 import { captures, section } from '../support/docs/pages.ts'
 import { freePort } from '../support/free-port.ts'
 import { startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
@@ -67,41 +65,25 @@ for (const heading of ['With leases', 'With external tokens']) {
   })
 }
 
-/** Each returns whether it asks for a wait after the change. */
-const ASKS_FOR_WAIT: Record<string, (status: string) => boolean> = {
-  'the manual': () =>
-    section('docs/start/adoption.md', '6. Enforce').includes('enforces, wait for the same time'),
-  status: (status) => /and reload\. .*wait as long again/.test(status),
-}
-
-for (const [source, asksForWait] of Object.entries(ASKS_FOR_WAIT)) {
-  test(`after a reload that enforces, no observed write lands late, by the steps of ${source}`, async (t) => {
-    const applied: string[] = []
-    const api = await startUpstream(t, ({ url, res }) => {
-      const apply = () => {
-        applied.push(url)
-        res.end()
-      }
-      setTimeout(apply, url === STALE ? 1_000 : 0)
-    })
-    const route = { path: '/jobs/{job:int}/**' }
-    const settings: Partial<FileSettings> = {
-      upstream: { url: api.url, responseTimeout: '2s' },
-      fence: { settle: '1s' },
-      routes: [{ ...route, mode: 'observe' }],
+test('after a reload that enforces, no observed write lands late', async (t) => {
+  const applied: string[] = []
+  const api = await startUpstream(t, ({ url, res }) => {
+    const apply = () => {
+      applied.push(url)
+      res.end()
     }
-    const proxy = await startProgram(t, api.url, { settings })
-    assert.equal((await write(proxy.port, 42)).status, 200)
-    const { output } = await command(proxy, 'status')
-    const [seconds = assert.fail(output)] = captures(output, /wait (\d+)s for open ones/g)
-    const statuses = keepSending(t, () => write(proxy.port, 41, { path: STALE }))
-    await until(() => statuses.includes(200))
-
-    await proxy.reload({ routes: [route] })
-    // This wait is the step under test.
-    if (asksForWait(output)) await pause(Number(seconds) * 1_000)
-    assert.equal((await write(proxy.port, 43, { path: '/jobs/17/fenced' })).status, 200)
-    await until(() => statuses.includes(409) && applied.length === api.seen.length)
-    assert.equal(applied.at(-1), '/jobs/17/fenced')
+    setTimeout(apply, url === STALE ? 1_000 : 0)
   })
-}
+  const route = { path: '/jobs/{job:int}/**' }
+  const proxy = await startProgram(t, api.url, {
+    settings: { routes: [{ ...route, mode: 'observe' }] },
+  })
+  assert.equal((await write(proxy.port, 42)).status, 200)
+  const statuses = keepSending(t, () => write(proxy.port, 41, { path: STALE }))
+  await until(() => statuses.includes(200))
+
+  await proxy.reload({ routes: [route] })
+  assert.equal((await write(proxy.port, 43, { path: '/jobs/17/fenced' })).status, 200)
+  await until(() => statuses.includes(409) && applied.length === api.seen.length)
+  assert.equal(applied.at(-1), '/jobs/17/fenced')
+})

@@ -5,7 +5,16 @@ import type { Config, Route } from '../../src/config/config.ts'
 import { namingOf } from '../../src/core/routing/naming.ts'
 import type { SessionInfo } from '../../src/core/store/metadata.ts'
 import { acquire, leased, release } from '../support/lease/asks.ts'
-import { gate, ROUTE, until, write, type Overrides, type TestProxy } from '../support/harness.ts'
+import {
+  connect,
+  gate,
+  head,
+  ROUTE,
+  until,
+  write,
+  type Overrides,
+  type TestProxy,
+} from '../support/harness.ts'
 import { replicasOf } from '../support/replicas.ts'
 import { beforeCommits } from '../support/store.ts'
 import {
@@ -224,11 +233,16 @@ describe('a reload', () => {
     assert.equal((await acquire(proxy.port, { scope: '/jobs/17', ttl: '2m' })).status, 400)
   })
 
-  test('aborts an unfenced write that it would fence, after takeoverTimeout', async (t) => {
-    const { hold, start } = await startRestarts(t)
-    const proxy = await start({ routes: [{ ...ROUTE, mode: 'pass' }] })
-    const { seen } = await hold(proxy, 41)
+  test('aborts an unfenced upload that it would fence after takeoverTimeout, but no whole write', async (t) => {
+    const { api, hold, start } = await startRestarts(t)
+    const proxy = await start({ routes: [{ ...ROUTE, mode: 'pass' }], clientTimeoutMs: HOUR_MS })
+    const whole = await hold(proxy, 41)
+    const client = await connect(t, proxy.port)
+    client.send(`${head(41, 'Transfer-Encoding: chunked')}1\r\nx\r\n`)
+    await until(() => api.seen.length === 2)
     await reload(proxy, { ...IMPATIENT, routes: [ROUTE] })
-    await until(() => seen.broken, 'the write is aborted', 5_000).finally(() => seen.res.end())
+    await until(() => api.seen[1]?.broken === true, 'the upload is aborted')
+    whole.seen.res.end()
+    assert.equal(await whole.status, 200)
   })
 })

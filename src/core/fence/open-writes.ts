@@ -1,40 +1,56 @@
 import type { Clock } from '../../base/clock.ts'
-import { DenseSet } from '../../base/dense-set.ts'
-import { longestSettleMs } from '../../base/settle.ts'
-import type { Admission } from './admission.ts'
+import { DenseSet, type Indexed } from '../../base/dense-set.ts'
+import { longestSettleMs, type SettleRule } from '../../base/settle.ts'
+
+/** A write that has not ended. See `Admission` for a fenced one. */
+export interface OpenWrite extends Indexed {
+  /**
+   * The labels of a fenced write's routes. An unfenced write has the `versionOf` its route instead,
+   * because reloads can change that route without waiting for the write.
+   */
+  readonly routes: readonly string[]
+  readonly settle: SettleRule
+  /** The write is unfenced, but the current settings would fence or refuse it. */
+  readonly isNowEnforced?: boolean
+  extendSettle(): void
+  abort(): void
+}
 
 /**
- * Tracks the fenced writes that may still take effect. A reload looks them up here by route. The
- * barrier tracks the same writes by scope.
+ * Tracks the writes that may still take effect. A reload looks them up here by route. The barrier
+ * tracks the fenced ones by scope.
  */
 export class OpenWrites {
   readonly #clock: Clock
-  readonly #open = new DenseSet<Admission>()
+  readonly #open = new DenseSet<OpenWrite>()
   /** By route: the time until which writes may still take effect after their exchange. */
   readonly #settledAt = new Map<string, number>()
   /** The callbacks of `whenEnded`, by the write that they wait for. */
-  readonly #awaited = new Map<Admission, (() => void)[]>()
+  readonly #awaited = new Map<OpenWrite, (() => void)[]>()
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
   /** Registers a write. Call it before the write is decided. */
-  add(write: Admission): void {
+  add(write: OpenWrite): void {
     this.#open.add(write)
   }
 
   /** Removes a write that has ended. The write may still take effect for `settleMs`. */
-  end(write: Admission, settleMs: number): void {
+  end(write: OpenWrite, settleMs: number): void {
     this.#open.delete(write)
-    if (settleMs > 0) {
-      const until = this.#clock.now() + settleMs
-      for (const route of write.routes)
-        this.#settledAt.set(route, Math.max(until, this.#settledAt.get(route) ?? until))
-    }
+    if (settleMs > 0) this.settle(write.routes, settleMs)
     if (this.#awaited.size === 0) return
     for (const resolve of this.#awaited.get(write) ?? []) resolve()
     this.#awaited.delete(write)
+  }
+
+  /** Records that a write on these routes may still take effect for `ms`. */
+  settle(routes: readonly string[], ms: number): void {
+    const until = this.#clock.now() + ms
+    for (const route of routes)
+      this.#settledAt.set(route, Math.max(until, this.#settledAt.get(route) ?? until))
   }
 
   /** Extends each open write's settle rule to cover the new rule of its routes after a reload. */
@@ -46,18 +62,28 @@ export class OpenWrites {
   get owedMs(): number {
     return this.#open.all.reduce(
       (ms, { settle }) => Math.max(ms, longestSettleMs(settle)),
-      this.settlingMs([...this.#settledAt.keys()]),
+      this.settlingMs(this.routesWithSettling),
     )
   }
 
+  /** The routes on which any write has had to settle. */
+  get routesWithSettling(): readonly string[] {
+    return [...this.#settledAt.keys()]
+  }
+
+  /** See `OpenWrite.isNowEnforced`. */
+  get nowEnforced(): readonly OpenWrite[] {
+    return this.#open.all.filter((write) => write.isNowEnforced === true)
+  }
+
   /** The writes that are open on any of these routes. */
-  on(routes: readonly string[]): readonly Admission[] {
+  on(routes: readonly string[]): readonly OpenWrite[] {
     const wanted = new Set(routes)
     return this.#open.all.filter((write) => write.routes.some((route) => wanted.has(route)))
   }
 
   /** Resolves when an open write has ended. It may still settle. */
-  whenEnded(write: Admission): Promise<void> {
+  whenEnded(write: OpenWrite): Promise<void> {
     return new Promise((resolve) => {
       this.#awaited.set(write, [...(this.#awaited.get(write) ?? []), resolve])
     })

@@ -1,8 +1,9 @@
 /**
  * Decides whether a grant must wait because its scope may have another name. The settings before a
- * reload, or the settings of another replica, may map the same resources to a different scope.
+ * reload, or the settings of another replica, may map the same resources to a different scope, or
+ * may not fence them.
  */
-import { onlyAdds, type Naming } from '../../base/scope-naming.ts'
+import { keptRoutes, type Naming } from '../../base/scope-naming.ts'
 import type { Replica } from '../fence/replica/replica.ts'
 import type { ScopeRenames } from '../fence/scope-renames.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'
@@ -43,8 +44,8 @@ function isBeingRenamed(sources: NameSources, scope: string): boolean {
 /**
  * Whether any of the `other` settings may use a different name for `scope`. That is possible only
  * if a changed route produces the scope. Such a route may have taken over the requests of any route
- * of `other` that no longer exists. If the current settings only add to `other`, then one unchanged
- * route that produces the scope proves that all settings use this name.
+ * of `other` that no longer exists. If the current settings keep all routes of `other`, then one
+ * unchanged route that produces the scope proves that all settings use this name.
  */
 function mayDiffer(
   { scopes, currentNames }: NameSources,
@@ -53,6 +54,7 @@ function mayDiffer(
   other: readonly Naming[],
 ): boolean {
   if (other.length === 0 || !scopes.someRouteOf(scope, isChanged)) return false
-  const isKept = (names: Naming) => onlyAdds(currentNames(), names)
+  const isKept = (naming: Naming) =>
+    keptRoutes(currentNames(), naming).size === Object.keys(naming.names).length
   return !other.every(isKept) || !scopes.someRouteOf(scope, (route) => !isChanged(route))
 }

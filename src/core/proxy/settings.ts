@@ -1,3 +1,4 @@
+import type { Naming } from '../../base/scope-naming.ts'
 import type { Config } from '../../config/config.ts'
 import type { Cors } from '../../http/cors.ts'
 import type { Permissions } from '../../http/permissions.ts'
@@ -12,6 +13,7 @@ import type { Planner } from './plan.ts'
 export interface ProxySettings {
   readonly config: Config
   readonly planner: Planner
+  readonly announced: Naming
   readonly routes: Pick<Routes, 'checkLooseNames'>
   readonly upstream: UpstreamClient
   /** Which clients may own which scopes. Undefined if everybody may own every scope. */

@@ -1,23 +1,35 @@
-import { outcomeOf } from '../../base/outcome.ts'
+import { outcomeOf, type ExchangeFacts } from '../../base/outcome.ts'
+import { settleMsAfter } from '../../base/settle.ts'
+import type { OpenWrites } from '../fence/open-writes.ts'
 import { forwarded, type ForwardedWrite } from './write-event.ts'
 import type { SendOptions } from './forward.ts'
-import { UNROUTED, type ForwardPlan, type Plan } from './plan.ts'
+import { UNROUTED, type ForwardPlan } from './plan.ts'
 import type { ProxyEvents } from './events.ts'
 import { respondToRead } from './response.ts'
 import type { Request } from './request.ts'
 import type { ProxySettings } from './settings.ts'
-import type { Exchange } from './upstream/exchange.ts'
+import { UnfencedWrite } from './unfenced-write.ts'
+import type { OverdueWrites } from './upstream/overdue.ts'
 
 /**
  * Forwards the requests that skip the barrier: reads, and writes that the configuration lets pass.
  */
 export class Unfenced {
   readonly #events: ProxyEvents
-  /** The exchanges of open writes. A reload may bring settings that would fence them. */
-  readonly #open = new Map<Exchange, { request: Request; timer?: NodeJS.Timeout | undefined }>()
+  readonly #openWrites: OpenWrites
+  readonly #overdue: OverdueWrites
+  readonly #currentSettings: () => ProxySettings
 
-  constructor(events: ProxyEvents) {
+  constructor(
+    events: ProxyEvents,
+    openWrites: OpenWrites,
+    overdue: OverdueWrites,
+    currentSettings: () => ProxySettings,
+  ) {
     this.#events = events
+    this.#openWrites = openWrites
+    this.#overdue = overdue
+    this.#currentSettings = currentSettings
   }
 
   /** Forwards a request. Resolves to the final event of a write, or to undefined for a read. */
@@ -36,49 +48,47 @@ export class Unfenced {
       return undefined
     }
     const { route } = write
-    const kind = plan.isExempt === true ? 'passed' : 'observed'
+    const isExempt = plan.isExempt === true
+    const kind = isExempt ? 'passed' : 'observed'
     if (result !== undefined)
       this.#events.unenforced(request, settings, { kind, route, write, decision: result })
-    const options = result === undefined ? plan : { traffic, write, result, progress: this.#events }
+    const progress = this.#events
+    const options = result === undefined ? plan : { traffic, write, result, progress, isExempt }
     const { outcome, upstreamMs } = await this.write(request, settings, route, path, options)
     return forwarded(kind, route, write, result ?? 'read', outcome, upstreamMs)
   }
 
-  /** Forwards a write. `route` is its label in the metrics. */
+  /** Forwards a write. `route` is its label. */
   async write(
     request: Request,
     settings: ProxySettings,
     route: string,
     path: string,
-    options: SendOptions,
+    options: SendOptions & Pick<ForwardPlan, 'isExempt'>,
   ): Promise<Pick<ForwardedWrite, 'outcome' | 'upstreamMs'>> {
     const began = performance.now()
-    const exchange = settings.upstream.send(request, path, options)
-    this.#open.set(exchange, { request })
+    // Subscriptions and exempt writes may be meant to last, so a timeout ends them.
+    const isObserved = options.traffic === 'unfenced write' && options.isExempt !== true
+    const overdue = isObserved ? this.#overdue : undefined
+    const exchange = settings.upstream.send(request, path, { ...options, overdue })
+    const open = new UnfencedWrite(request, route, exchange, settings, this.#currentSettings)
+    this.#openWrites.add(open)
     const facts = await exchange.ended
-    clearTimeout(this.#open.get(exchange)?.timer)
-    this.#open.delete(exchange)
+    if (facts.final === undefined) this.#end(open, facts)
+    else {
+      facts.final
+        .then((final) => {
+          this.#end(open, final)
+          this.#events.overdueEnded(request, options.write ?? { route }, final)
+        })
+        .catch((error: unknown) => this.#events.failed(error))
+    }
     const outcome = outcomeOf(facts)
     this.#events.exchanged(request, settings, route, began, outcome)
     return { outcome, upstreamMs: facts.upstreamMs }
   }
 
-  /**
-   * Call this after a reload. An open write that the new settings would fence has `takeoverTimeout`
-   * to end. Otherwise the WebSocket of a stale owner could stay open indefinitely.
-   */
-  limitNewlyFenced({ config, planner }: ProxySettings): void {
-    for (const [exchange, open] of this.#open) {
-      if (isEnforced(planner.plan(open.request))) {
-        open.timer ??= setTimeout(() => exchange.abort(), config.fence.takeoverTimeoutMs)
-      } else {
-        clearTimeout(open.timer)
-        open.timer = undefined
-      }
-    }
+  #end(write: UnfencedWrite, facts: ExchangeFacts): void {
+    this.#openWrites.end(write, settleMsAfter(facts, write.settle, performance.now()))
   }
-}
-
-function isEnforced({ kind, rules }: Plan): boolean {
-  return kind === 'fence' || (kind === 'refuse' && rules !== undefined)
 }

@@ -63,7 +63,7 @@ export function sidecarDoubts(pod: Pod, settings: SidecarSettings, fence: PodFen
   const modes = isList(routes) ? routes.map((route) => valueAt(route, ['mode'])) : []
   if (modes.length > 0 && modes.every((mode) => mode === 'observe' || mode === 'pass')) {
     doubts.push(
-      "no route of the sidecar's file enforces: pause all writes as status says, and remove mode: observe or mode: pass from one",
+      "no route of the sidecar's file enforces: remove mode: observe or mode: pass from one",
     )
   }
   const dapr = warnOfDapr(pod, fence.localPort, fence.proxyPort)

@@ -7,7 +7,7 @@ import { isList } from '../model/values.ts'
 import { readSidecarSettings, type SidecarSettings } from './sidecar-settings.ts'
 
 export const OBSERVING =
-  'not fenced: the sidecar only observes, and forwards every write; to enforce, pause all writes as status says, and remove observe from the annotations, chart values or arguments'
+  'not fenced: the sidecar only observes, and forwards every write; to enforce, remove observe from the annotations, chart values or arguments'
 
 export function routeWarnings(pod: Pod): string[] {
   const settings = readSidecarSettings(pod)

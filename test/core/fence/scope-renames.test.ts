@@ -243,7 +243,7 @@ describe('a WebSocket', () => {
   test('on a route that only observes holds nobody up', async (t) => {
     const started = await start(t, { routes: [USERS, { ...ROUTE, mode: 'observe' }] })
     const socket = await openSocket(t, started, '/jobs/17/feed')
-    await started.rename(RENAMED)
+    await started.rename({ ...RENAMED, mode: 'observe' })
     assert.equal((await write(started.port, 42)).status, 200)
     assert.equal(socket.readyState, WebSocket.OPEN)
   })

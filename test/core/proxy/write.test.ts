@@ -61,6 +61,7 @@ async function start(overrides: object = {}) {
     renames: { holdsAny: () => false },
     settleTime: { covers: () => true },
     isDisputed: () => false,
+    isUnfencedElsewhere: () => false,
     ...overrides,
   }
 

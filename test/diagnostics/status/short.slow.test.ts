@@ -82,16 +82,6 @@ test('what the API rejects beside a success is no finding while observing', asyn
   await it.expect('warning not_enforcing', 'action no_route')
 })
 
-test('the step to enforce names the time to wait', async (t) => {
-  const settings = { upstream: { responseTimeout: '20s' }, fence: { settle: '100s' } }
-  const it = await stage(t, settings, { observe: true })
-  await it.send('PUT /jobs/17/state', 42)
-  assert.match(
-    await inTerminal(it),
-    /stop all writes, and wait 140s for open ones to end\. Then restart/,
-  )
-})
-
 test('one name that the API rejects is not blamed on the Host header', async (t) => {
   const it = await stage(t, { routes: undefined }, { declare: ['backup', 'report'] })
   const send = (line: string, name: string) =>

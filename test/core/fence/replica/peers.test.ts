@@ -252,6 +252,8 @@ test('a session whose description is damaged counts as one that tells nothing', 
     '{"address":1}',
     '{"declared":{"/added":null}}',
     '{"declared":{"/added":{"lists":[null]}}}',
+    '{"unfenced":null}',
+    '{"unfenced":{"/added":1}}',
   ]) {
     const peers = new Peers(NEW, new ManualClock())
     peers.meet([{ session: 'other', number: 1n, about }])
@@ -261,6 +263,7 @@ test('a session whose description is damaged counts as one that tells nothing', 
       address: undefined,
       names: {},
       declared: undefined,
+      unfenced: undefined,
     }
     assert.deepEqual(peers.find('other')?.about, unknown, about)
   }

@@ -1,0 +1,22 @@
+/**
+ * A proxy that observes forwards writes even without its store, and then leaves no record of them.
+ * So if the next run starts without the store too, it waits as after a crash, counted from its start.
+ */
+import { FIRST_SESSION_MS } from '../core/fence/replica/first-session.ts'
+import type { Components } from './assemble.ts'
+
+/** Call it just before the replica starts. */
+export function waitIfStoreIsLate(components: Components): void {
+  const { replica, renames, settings, store, clock, isShared, isStoreDeferred } = components
+  // The process that has locked the store records its own writes.
+  const hasFailed = isStoreDeferred && !('isLocked' in store && store.isLocked === true)
+  const startedAt = clock.now()
+  let isFirst = true
+  replica.onSessionOpened(() => {
+    const passedMs = clock.now() - startedAt
+    const isLate = isFirst && (isShared ? passedMs > FIRST_SESSION_MS : hasFailed)
+    isFirst = false
+    const leftMs = settings.current.announced.settleMs - passedMs
+    if (isLate && leftMs > 0) renames.awaitUnknownWrites(leftMs)
+  })
+}

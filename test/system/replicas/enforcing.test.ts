@@ -1,0 +1,68 @@
+/** Rolling updates from observing to enforcing. Only `responseTimeout` differs from the default waits. */
+import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
+import { test, type TestContext } from 'node:test'
+import { problem, until, write } from '../../support/harness.ts'
+import { assertLandsLast, FENCED, LATE, startLateApi } from '../../support/late-api.ts'
+import { startProgram, type Settings } from '../../support/program.ts'
+import { lackingHistory, releasedCli } from '../../support/releases.ts'
+import { isReady, overEach, startFleet, stop, verdict, type Server } from './fleet.ts'
+
+const JOBS = { path: '/jobs/{job}/**' }
+const ENFORCING = { routes: [JOBS] }
+const OBSERVING: Settings = { routes: [{ ...JOBS, mode: 'observe' }] }
+
+async function prepare(t: TestContext, server: Server) {
+  const api = await startLateApi(t)
+  const store = server.store(`enforcing_${randomUUID().slice(0, 8)}`)
+  async function join(settings: Settings) {
+    const upstream = { responseTimeout: '10s' }
+    const replica = await startProgram(t, api.url, { settings: { store, upstream, ...settings } })
+    await until(() => isReady(replica), 'the replica is ready')
+    return replica
+  }
+  return { api, join }
+}
+
+overEach(2, (server) => {
+  for (const how of ['stops', 'crashes', 'reloads'] as const) {
+    test(`a new replica waits for the writes of an observing one that ${how}`, async (t) => {
+      const { api, join } = await prepare(t, server())
+      const observing = await join(OBSERVING)
+      const enforcing = await join(ENFORCING)
+      const refusal = problem(await write(enforcing.port, 43, FENCED))
+      assert.match(String(refusal['detail']), /without fencing/)
+      assert.equal((await write(observing.port, 42, LATE.queuedLong)).status, 202)
+      if (how === 'stops') await stop(observing)
+      else if (how === 'crashes') await observing.kill()
+      else await observing.reload(ENFORCING)
+      await assertLandsLast(api, enforcing)
+    })
+  }
+
+  test('replicas that enforce, observe and enforce again wait for each other', async (t) => {
+    const { api, join } = await prepare(t, server())
+    const [first, second] = [await join(ENFORCING), await join(ENFORCING)]
+    await second.reload(OBSERVING)
+    assert.equal((await write(first.port, 41)).status, 200)
+    await first.reload(OBSERVING)
+    assert.equal((await write(second.port, 42, LATE.queuedLong)).status, 202)
+    await first.reload(ENFORCING)
+    await second.reload(ENFORCING)
+    await assertLandsLast(api, first)
+  })
+
+  test('an update from the last release delays no write', { skip: lackingHistory() }, async (t) => {
+    const routes: Settings['routes'] = [{ path: '/search', mode: 'pass' }, JOBS]
+    const fleet = await startFleet(t, server(), { routes })
+    const replicas = [await fleet.join({}, await releasedCli()), await fleet.join()]
+    const observing = await fleet.join({
+      routes: routes.map((route) => ({ mode: 'observe', ...route })),
+    })
+    replicas.push(await fleet.join({}, await releasedCli()), observing)
+    for (const [job, { port }] of replicas.entries())
+      assert.equal((await write(port, 1, { path: `/jobs/${job}/state` })).status, 200)
+    await stop(observing)
+    assert.equal(await verdict(await fleet.join(), '2', 0), 200)
+  })
+})
