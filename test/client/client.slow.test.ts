@@ -22,6 +22,7 @@ import {
   ROUTE,
   gate,
   request,
+  SHORT_TIMEOUT,
   startUpstream,
   startProxy,
   until,
@@ -53,10 +54,10 @@ interface Site {
 async function startSite(
   t: TestContext,
   response?: Parameters<typeof startUpstream>[1],
+  // An upstream that does not respond stays silent for longer than a test may take.
+  upstream = { responseTimeoutMs: 120_000 },
 ): Promise<Site> {
   const upstreamServer = await startUpstream(t, response)
-  // An upstream that does not respond stays silent for longer than a test may take.
-  const upstream = { responseTimeoutMs: 120_000 }
   const proxy = await startProxy(t, upstreamServer.url, { leases: {}, upstream })
   const relay = await startRelay(t, proxy.port)
   const client = new FencingClient(relay.url)
@@ -273,7 +274,7 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
   })
 
   test('a write that is overtaken during its upload loses the lease as superseded', async (t) => {
-    const site = await startSite(t)
+    const site = await startSite(t, undefined, SHORT_TIMEOUT.upstream)
     const lease = await site.client.acquire({ scope: SCOPE, ttl: '3s' })
     const body = new ReadableStream({ start: (to) => to.enqueue(new TextEncoder().encode('part')) })
     const writing = lease.fetch('/jobs/17', {

@@ -4,6 +4,7 @@ import {
   connect,
   head,
   request,
+  SHORT_TIMEOUT,
   startUpstream,
   startProxy,
   until,
@@ -74,7 +75,7 @@ test('every line about a request names its trace', async (t) => {
     if (req.url === '/jobs/17/reset') req.socket.resetAndDestroy()
     else res.end()
   })
-  const proxy = await startProxy(t, upstream.url)
+  const proxy = await startProxy(t, upstream.url, SHORT_TIMEOUT)
   await write(proxy.port, 41, { headers })
   const upload = await connect(t, proxy.port)
   upload.send(
