@@ -24,7 +24,12 @@ export const monotonicClock: Clock = {
 }
 
 /** The longest delay that setTimeout can take (24.8 days). With a longer one it fires at once. */
-const MAX_TIMEOUT_MS = 2 ** 31 - 1
+export const MAX_TIMEOUT_MS = 2 ** 31 - 1
+
+/** Unlike Node's own, this does not end at once if `ms` exceeds `MAX_TIMEOUT_MS`. */
+export function delay(ms: number): Promise<void> {
+  return new Promise((resolve) => monotonicClock.after(ms, resolve))
+}
 
 /** Whether `done` resolves within `ms`. */
 export function within(clock: Clock, ms: number, done: Promise<void>): Promise<boolean> {

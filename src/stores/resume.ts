@@ -3,6 +3,7 @@
  * for a file.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { delay } from '../base/clock.ts'
 import { formatDuration } from '../base/duration.ts'
 import { highest, splitToken, type Token } from '../base/token.ts'
 import { REPEAT_COMMAND, REPEAT_RESUME, STOP_REPLICAS } from '../base/stop-advice.ts'
@@ -62,7 +63,7 @@ export async function resume(
     report(`could not compare the generation with the stored marks: ${error.message}`)
     return undefined
   })
-  const [highestMark] = await Promise.all([scan, sleep(waitMs)])
+  const [highestMark] = await Promise.all([scan, delay(waitMs)])
   // Read the floor after the wait. A replica that noticed the loss meanwhile has restored the floor
   // that it knew.
   const { floor } = await store.inspect()

@@ -46,15 +46,15 @@ for (const [store, start] of Object.entries(STORES)) {
   for (const hasLeases of [false, true]) {
     const what = hasLeases ? 'a lease request' : 'a write'
     test(`${what} that gave up after a crash waits for the whole settle time, on ${store}`, async (t) => {
-      const upstream = await startUpstream(t, () => undefined)
+      const upstream = await startUpstream(t, ({ res }) => res.writeHead(202).end())
       const settings = { ...SETTINGS, ...(hasLeases && { leases: {} }) }
       const { first, next } = await start(t, upstream.url, settings)
       if (hasLeases) await untilLeading(first)
       const old = hasLeases ? await leased(first.port, { scope: '/jobs/17' }) : undefined
-      void write(first.port, old?.token ?? 1).catch(() => undefined)
-      await until(() => upstream.seen.length === 1)
+      assert.equal((await write(first.port, old?.token ?? 1)).status, 202)
       if (old !== undefined) await release(first.port, old.lease)
-      // An unclean stop leaves the session in the store, as a crash does.
+      // A halt leaves the session in the store, as a crash does.
+      first.running.halt()
       assert.equal((await first.close()).clean, false)
 
       const proxy = await next()

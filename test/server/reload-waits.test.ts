@@ -144,11 +144,11 @@ describe('a reload that changes the settle time', () => {
   }
   for (const [name, changes] of Object.entries(LONGER)) {
     test(`leaves a longer time for the start after a crash: ${name}`, async (t) => {
-      const { hold, start, startNext } = await startRestarts(t)
+      const { start, startNext } = await startRestarts(t)
       const routes = [USERS, ROUTE]
       const proxy = await start({ routes, fence: { settleMs: MINUTE_MS } })
       await reload(proxy, changes)
-      await hold(proxy, 41)
+      await write(proxy.port, 41, QUEUED)
       await crash(proxy)
       assert.deepEqual(inheritedWaits(await startNext({ routes })), ['unclean_start: 70 min'])
     })

@@ -84,7 +84,8 @@ for (const [name, mode] of Object.entries({
       assert.equal(proxy.close(), stopped)
       assert.equal((await stopped).clean, false)
       await until(() => seen.broken, 'the write is aborted', 5_000)
-      assert.deepEqual(inheritedWaits(await startNext(mode)), ['unclean_start: 70 min'])
+      // Ten times responseTimeout, and then settle.
+      assert.deepEqual(inheritedWaits(await startNext(mode)), ['unclean_start: 160 min'])
     })
   })
 }
@@ -155,7 +156,7 @@ describe('a stop', () => {
     assert.equal((await proxy.close()).clean, false)
     await until(() => seen.broken, 'the write is aborted', 5_000)
     const next = await startNext()
-    assert.deepEqual(inheritedWaits(next), ['unclean_start: 70 min'])
+    assert.deepEqual(inheritedWaits(next), ['unclean_start: 160 min'])
     assert.equal(await resultOf(next, 42), 'busy')
   })
 

@@ -34,11 +34,13 @@ export function blockageOf(
   return longestBlockage([...open, ...ended])
 }
 
-/** An open write comes first, because its end is not known yet. */
+/**
+ * The blockage that may last longest. A write that is open and not overdue usually ends at once, so
+ * it counts only if nothing else blocks.
+ */
 export function longestBlockage(all: readonly (Blockage | undefined)[]): Blockage | undefined {
-  const isOpen = ({ is }: Blockage) => Number(is === 'open')
-  const known = all.filter((one) => one !== undefined)
-  return known.sort((a, b) => isOpen(b) - isOpen(a) || b.ms - a.ms)[0]
+  const rank = (one: Blockage) => (one.is === 'open' && !one.isOverdue ? -Infinity : one.ms)
+  return all.filter((one) => one !== undefined).sort((a, b) => rank(b) - rank(a) || b.ms - a.ms)[0]
 }
 
 /** Tells a waiting client why it waits, and which setting ends that wait, if one does. */

@@ -87,6 +87,7 @@ describe('an overdue write', { concurrency: true }, () => {
     const { body } = await request(proxy.adminPort, { path: '/scopes/%2Fjobs%2F17' })
     const [shown] = JSON.parse(body).writes
     assert.equal(shown.isOverdue, true)
+    assert.ok(Date.now() - Date.parse(shown.silentSince) >= TIMEOUT_MS - 10)
     const predictedMs = Date.parse(shown.endsBy) - Date.parse(shown.since)
     assert.ok(predictedMs > LIMIT_MS - 100 && predictedMs < LIMIT_MS + TIMEOUT_MS, `${predictedMs}`)
 
@@ -190,6 +191,16 @@ describe('an overdue write', { concurrency: true }, () => {
     assert.equal(api.seen[0]?.broken, false)
     api.release()
     await until(async () => (await write(proxy.port, 43)).status === 200)
+  })
+
+  test('is assumed if a stop cuts a write off before its timeout', async (t) => {
+    const { api, proxy, start } = await setUp(t, { shutdownTimeoutMs: 100 })
+    const before = performance.now()
+    write(proxy.port, 41, { path: '/jobs/17/held' }).catch(() => undefined)
+    await until(() => api.held.length === 1)
+    await proxy.close()
+    assert.equal((await write((await start()).port, 42)).status, 200)
+    assert.ok(performance.now() - before >= LIMIT_MS)
   })
 
   for (const clean of [true, false]) {

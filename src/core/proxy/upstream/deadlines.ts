@@ -1,3 +1,4 @@
+import { MAX_TIMEOUT_MS } from '../../../base/clock.ts'
 import { DenseSet, type Indexed } from '../../../base/dense-set.ts'
 
 /** Something that waits for a limited time. */
@@ -24,7 +25,8 @@ export class Deadlines<Watched extends Waiting> extends DenseSet<Watched> {
     clearTimeout(this.#timer)
     // Add a millisecond, because a timer may fire that much early. The timer need not keep the
     // process alive, because the connections do.
-    this.#timer = setTimeout(this.#check, Math.max(0, end - performance.now() + 1)).unref()
+    const delayMs = Math.min(end - performance.now() + 1, MAX_TIMEOUT_MS)
+    this.#timer = setTimeout(this.#check, Math.max(0, delayMs)).unref()
   }
 
   readonly #check = (): void => {

@@ -92,7 +92,7 @@ export class ResponseWriter {
   leaveClient(): void {
     this.truncate()
     this.isDiscarding = true
-    this.#timeouts.await('upstream')
+    if (this.#timeouts.awaited === 'client-read') this.#timeouts.await('upstream')
     this.resume()
   }
 
