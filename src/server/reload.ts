@@ -64,7 +64,6 @@ export class Reloader {
     this.#components.logUnfencedWait()
     logWarnings(conditions, settings.current, this.#components)
     history.note({ event: 'reloaded' })
-    void this.#components.recording.marks.check()
     const mayRename = this.#hadScopes && !onlyAdds(announced, before.announced)
     return { needRestart, renamed: mayRename ? renamed : [] }
   }

@@ -172,7 +172,6 @@ export class LostMarksCheck {
     return new LowMarks<Used>({
       history,
       query: { events: OF_MARKS, since },
-      maxEntries: Infinity,
       expect: (entries) => usedIn(entries, judgedUntil),
       keepLow: (used) => findTooLow(store, used),
     })

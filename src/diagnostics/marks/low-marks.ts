@@ -33,7 +33,7 @@ export const COMPARED_SCOPES = 200
 export const HISTORY_PAGE = 1_000
 
 /** Limits concurrent reads, because a shared store queues them, and each has a timeout. */
-const READS_AT_ONCE = 20
+export const READS_AT_ONCE = 20
 
 /**
  * Returns the items whose scope would admit a token below the expected one, each with its stored
@@ -61,7 +61,6 @@ export async function findTooLow<T extends Expected>(
 interface Search<T> {
   readonly history: History
   readonly query: Required<Pick<HistoryQuery, 'events' | 'since'>>
-  readonly maxEntries: number
   /**
    * Derives the expected marks from a page of the history. It is called once for each page, newest
    * first. Pages overlap a little.
@@ -80,12 +79,11 @@ export class LowMarks<T> {
   #listed: readonly T[] = []
   /** The items of the last page that have not been listed yet. */
   #unlisted: T[] = []
-  #before = Number.MAX_SAFE_INTEGER
-  #entriesLeft: number
+  /** Where the next page ends. Undefined after the last page. */
+  #before: number | undefined = Number.MAX_SAFE_INTEGER
 
   constructor(search: Search<T>) {
     this.#search = search
-    this.#entriesLeft = search.maxEntries
   }
 
   /**
@@ -97,18 +95,22 @@ export class LowMarks<T> {
       this.#listed = await this.#search.keepLow(this.#listed)
       if (this.#listed.length > 0) return this.#listed
       if (this.#unlisted.length > 0) this.#listed = this.#unlisted.splice(0, COMPARED_SCOPES)
-      else if (this.#entriesLeft > 0) await this.#readPage()
+      else if (this.#before !== undefined) await this.#readPage(this.#before)
       else return []
     }
   }
 
-  async #readPage(): Promise<void> {
+  async #readPage(before: number): Promise<void> {
     const { history, query, expect } = this.#search
-    const page = await history.find({ ...query, before: this.#before, limit: HISTORY_PAGE })
+    const page = await history.find({ ...query, before, limit: HISTORY_PAGE })
     this.#unlisted = [...expect(page)]
-    const last = page[HISTORY_PAGE - 1]
-    this.#entriesLeft = last === undefined ? 0 : this.#entriesLeft - HISTORY_PAGE
-    // More entries may have begun in the same millisecond as the last.
-    if (last !== undefined) this.#before = Math.min(Date.parse(last.at) + 1, this.#before - 1)
+    this.#before = nextPageBefore(page, before)
   }
+}
+
+/** The `before` of the query for the next older page. Undefined if `page` is the last. */
+export function nextPageBefore(page: readonly HistoryEntry[], before: number): number | undefined {
+  const last = page[HISTORY_PAGE - 1]
+  // More entries may have begun in the same millisecond as the last.
+  return last && Math.min(Date.parse(last.at) + 1, before - 1)
 }

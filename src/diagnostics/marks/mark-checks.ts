@@ -1,14 +1,11 @@
 /**
- * Runs the checks for lost marks and renamed scopes, both of which could otherwise go unnoticed.
- * They run at the start, after a reload, and for `status` or a metrics scrape.
+ * Runs the checks for lost marks, which could otherwise go unnoticed. They run at the start, and
+ * for `status` or a metrics scrape.
  */
 import type { PossibleLoss } from '../findings/evidence.ts'
 import { ignoreStoreError } from '../../core/store/store.ts'
 import { HistoryError } from '../history/history.ts'
 import { LostMarksCheck, type LostMarksDependencies } from './lost-marks.ts'
-import { RenameCheck, type RenameDependencies } from './renamed-scopes.ts'
-
-export type MarkCheckDependencies = LostMarksDependencies & RenameDependencies
 
 /**
  * No method rejects if the store or the history fails. Such failures are reported elsewhere, and
@@ -16,20 +13,18 @@ export type MarkCheckDependencies = LostMarksDependencies & RenameDependencies
  */
 export class MarkChecks {
   readonly #lost: LostMarksCheck
-  readonly #renamed: RenameCheck
-  readonly #recorder: MarkCheckDependencies['recorder']
+  readonly #recorder: LostMarksDependencies['recorder']
   readonly #isShared: boolean
   #isRunning = false
   #last = Promise.resolve()
   #sampling: Promise<void> | undefined
 
   /** `name` tells apart the proxies that share a data directory. */
-  constructor(dependencies: MarkCheckDependencies, name: string) {
+  constructor(dependencies: LostMarksDependencies, name: string) {
     this.#lost = new LostMarksCheck(dependencies, name)
-    this.#renamed = new RenameCheck(dependencies, name)
     this.#recorder = dependencies.recorder
     this.#isShared = dependencies.config().store.type !== 'sqlite'
-    dependencies.conditions.addCheck(() => this.check())
+    dependencies.conditions.addCheck(() => this.#check())
   }
 
   get possibleLosses(): PossibleLoss[] {
@@ -39,7 +34,7 @@ export class MarkChecks {
   /** Call it once the records of earlier runs have been read. */
   start(): Promise<void> {
     this.#isRunning = true
-    const checked = this.check()
+    const checked = this.#check()
     // Does not wait for the check in two cases. A shared store may not respond yet. And a known
     // loss is already reported, while checking it can read the whole history.
     const isLossKnown = this.#recorder.lostMarks !== undefined
@@ -50,16 +45,11 @@ export class MarkChecks {
   stop(): void {
     this.#isRunning = false
     this.#lost.stop()
-    this.#renamed.stop()
   }
 
-  /**
-   * Runs both checks. Once they have succeeded, they read nothing unless the settings are new, or a
-   * finding may have ended.
-   */
-  check(): Promise<void> {
-    void this.#inTurn(() => this.#lost.check())
-    return this.#inTurn(() => this.#renamed.check())
+  /** Once it has succeeded, it reads nothing unless a finding may have ended. */
+  #check(): Promise<void> {
+    return this.#inTurn(() => this.#lost.check())
   }
 
   /**

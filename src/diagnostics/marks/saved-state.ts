@@ -1,5 +1,15 @@
 import type { ZodType } from 'zod'
+import { formatAddress } from '../../base/address.ts'
+import type { Config } from '../../config/config.ts'
 import { HistoryError, type History } from '../history/history.ts'
+
+/**
+ * Tells apart the proxies that share a data directory. Only one proxy at a time can use an SQLite
+ * store. Replicas on one machine differ in their address.
+ */
+export function stateNameOf({ store, listen }: Config): string {
+  return store.type === 'sqlite' ? 'sqlite' : formatAddress(listen)
+}
 
 /** A small JSON value that is kept in `history.db` across restarts. */
 export class SavedState<T extends object> {

@@ -62,6 +62,7 @@ async function start(overrides: object = {}) {
     settleTime: { covers: () => true },
     isDisputed: () => false,
     isUnfencedElsewhere: () => false,
+    transferHoldOf: () => undefined,
     ...overrides,
   }
 

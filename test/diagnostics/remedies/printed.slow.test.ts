@@ -188,24 +188,6 @@ staging('a changed file, and a failed reload: reload', RELOADED, async (t, termi
   assert.equal(await proxy.send(42), 409)
 })
 
-staging(
-  'renamed scopes: raise, for one after another',
-  { others: ['raise'] },
-  async (t, terminal) => {
-    const proxy = await deploy(t)
-    const jobs = [17, 18]
-    for (const job of jobs) await proxy.send(42, job)
-    await proxy.restart(undefined, { routes: [{ path: '/jobs/{job}/**', scope: "job's-{job}" }] })
-    while (terminal.typed.length < jobs.length)
-      await terminal.type(printed(await proxy.status('scopes_renamed'), 'raise'))
-    for (const job of jobs) {
-      assert.equal(await proxy.send(41, job), 409)
-      assert.equal(await proxy.send(42, job), 200)
-    }
-    await proxy.expectAllWell()
-  },
-)
-
 const NAME = { headers: { 'Fencing-Token-Scope': 'nightly' } }
 
 const JOB = `(async () => {

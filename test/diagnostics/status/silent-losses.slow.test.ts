@@ -7,10 +7,9 @@ import { leased, release } from '../../support/lease/asks.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
 import { requestSocket } from '../../support/admin/ask.ts'
 import { conditionsOf, expectConditions } from '../../support/diagnostics/conditions.ts'
-import { HOUR, JOBS, stage, type Stage } from '../../support/diagnostics/stage.ts'
+import { HOUR, stage, type Stage } from '../../support/diagnostics/stage.ts'
 
 const CHANGED = 'action store_warning'
-const RENAMED = 'action scopes_renamed'
 const LOST = 'action marks_lost'
 
 /** A proxy whose owners have written 42 to job 17, and 7 to job 18. */
@@ -143,71 +142,5 @@ test('with leases, a store with another sealing key ends the finding', async (t)
   await it.restart()
   await expectConditions(it, LOST)
   await it.restart(undefined, {}, () => copyFile(backup, `${it.data}/fence.db`))
-  await expectConditions(it)
-})
-
-const NEW_NAMES = { routes: [{ path: JOBS, scope: '/job/{job}' }] }
-
-for (const how of ['restart', 'reload'] as const) {
-  test(`a ${how} that renames scopes is reported until each has its mark again`, async (t) => {
-    const it = await afterWrites(t)
-    await it[how](NEW_NAMES)
-    await expectConditions(it, RENAMED)
-    assert.equal(it.log.filter(({ event }) => event === 'scopes_renamed').length, 1)
-    assert.equal((await it.send('PUT /jobs/17/state', 41)).status, 200)
-    await it.run('raise /job/18 7')
-    await expectConditions(it, RENAMED)
-    assert.match(
-      (await it.run('status')).text,
-      /scope \/jobs\/17 now have \/job\/17, .* mark 42 pass/,
-    )
-    await it.send('PUT /jobs/17/state', 43)
-    await expectConditions(it)
-  })
-}
-
-test('a rename outlasts restarts for 26 hours, and does not return with the next change', async (t) => {
-  const it = await afterWrites(t)
-  it.pass(48 * HOUR)
-  await it.restart(NEW_NAMES)
-  await expectConditions(it, RENAMED)
-  it.pass(25 * HOUR)
-  await it.restart(NEW_NAMES)
-  await expectConditions(it, RENAMED)
-  it.pass(HOUR)
-  await expectConditions(it)
-  await it.restart({ routes: [...NEW_NAMES.routes, { path: '/files/**' }] })
-  await expectConditions(it)
-})
-
-test('the earlier routes, or a new token header, end a rename', async (t) => {
-  const it = await afterWrites(t)
-  await it.reload(NEW_NAMES)
-  await expectConditions(it, RENAMED)
-  await it.reload({})
-  await expectConditions(it)
-  await it.reload({ routes: [{ path: JOBS, scope: 'job-{job}-of-{header.tenant}' }] })
-  await expectConditions(it, RENAMED)
-  await it.reload({ ...NEW_NAMES, token: { header: 'Job-Token' } })
-  await expectConditions(it)
-})
-
-test('changes that keep the names, or that follow observing, raise nothing', async (t) => {
-  const files = { path: '/files/{name}', scope: 'file-{name}-{query.bucket}' }
-  const it = await afterWrites(t, { routes: [{ path: JOBS }, files] })
-  await it.send('PUT /files/a?bucket=b', 3)
-  const kept = [
-    [{ path: '/users/{id:int}' }, { path: JOBS }, files],
-    [{ path: '/jobs/{id:int}/**', settle: '1s' }, files],
-    [{ path: '/jobs/{id:int}/state', scope: '/jobs/{id}' }],
-    [{ path: JOBS, mode: 'pass' }, files],
-  ]
-  for (const routes of kept) {
-    await it.restart({ routes })
-    await expectConditions(it)
-  }
-  await it.restart({ routes: [{ path: '/users/**', mode: 'observe' }] })
-  await it.send('PUT /users/1', 5)
-  await it.restart({ routes: [{ path: '/users/{id:int}' }] })
   await expectConditions(it)
 })

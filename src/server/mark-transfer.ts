@@ -1,0 +1,260 @@
+/**
+ * Marks belong to names. So after a change of the routes, this raises each new scope to the mark of
+ * the scope that it replaces. Writes on the changed routes are held until then.
+ *
+ * A replica knows only the writes in its own history, so it raises twice:
+ * 1. Before it announces its new names. From then on, other replicas admit writes under them.
+ * 2. When no other replica or earlier run uses the old names, because the old marks can rise until
+ *    then.
+ *
+ * Then it saves the routes. Later starts and reloads compare with those, so they raise nothing
+ * again, and do not undo a `reset` or a prune.
+ */
+import { within, type Clock } from '../base/clock.ts'
+import { formatDuration } from '../base/duration.ts'
+import { unique } from '../base/lists.ts'
+import type { Naming } from '../base/scope-naming.ts'
+import type { Config } from '../config/config.ts'
+import type { Replica } from '../core/fence/replica/replica.ts'
+import type { Hold } from '../core/proxy/dependencies.ts'
+import type { LeasableScopes } from '../core/routing/leasable.ts'
+import { StoreError } from '../core/store/store.ts'
+import { HistoryError, type History } from '../diagnostics/history/history.ts'
+import { findRenamedScopes } from '../diagnostics/marks/renamed-scopes.ts'
+import {
+  changedRoutes,
+  nextSavedRoutes,
+  SAVED_ROUTES,
+  type SavedRoutes,
+} from '../diagnostics/marks/saved-routes.ts'
+import { SavedState, stateNameOf } from '../diagnostics/marks/saved-state.ts'
+import { listUnraised, UnraisedScopes } from '../diagnostics/marks/unraised-scopes.ts'
+import type { MarkedRename, Rename } from '../diagnostics/routes/rename.ts'
+import { REFUSALS } from '../http/problems.ts'
+import { raiseRenamed, type RaiseDependencies } from './raise-renamed.ts'
+import type { Snapshot } from './settings.ts'
+
+interface Dependencies extends RaiseDependencies {
+  readonly settings: () => Snapshot
+  readonly replica: Replica
+  readonly scopes: LeasableScopes
+  readonly history: History
+  readonly clock: Clock
+}
+
+/** If one read of the history takes this long, with its retries, writes are no longer held. */
+export const HISTORY_WAIT_MS = 30_000
+
+const RETRY_MS = 500
+const POLL_MS = 50
+
+export class MarkTransfer {
+  readonly #dependencies: Dependencies
+  readonly #saved: SavedState<SavedRoutes>
+  readonly #unraised: UnraisedScopes
+  #isLoaded = false
+  /** The last routes whose scopes have their marks. */
+  #before: SavedRoutes | undefined
+  /** Caches the enforcing routes of a configuration that differ from `#before`. */
+  #held: { readonly config: Config; readonly labels: ReadonlySet<string> } | undefined
+  /** Transfers run one at a time. */
+  #last = Promise.resolve()
+  #isHistoryLost = false
+  #isStoreFailing = false
+  readonly #stopped = new AbortController()
+  readonly #timers = new Set<() => void>()
+  #wake: () => void = () => undefined
+  /** Resolves when a held write or an announcement should check again. */
+  #woken = new Promise<void>((resolve) => (this.#wake = resolve))
+
+  constructor(dependencies: Dependencies) {
+    const { history, settings } = (this.#dependencies = dependencies)
+    this.#saved = new SavedState(history, `${stateNameOf(settings().config)} routes`, SAVED_ROUTES)
+    this.#unraised = new UnraisedScopes(dependencies)
+    // Such a history has no writes of earlier runs.
+    if (history.records === undefined) this.#setBefore(nextSavedRoutes(undefined, settings(), 0))
+  }
+
+  /** The hold on a write to these routes, if their scopes may still lack their marks. */
+  holdOf(routes: readonly string[]): Hold | undefined {
+    const held = this.#heldRoutes()
+    if (held.size === 0 || this.#isHistoryLost) return undefined
+    if (!routes.some((route) => held.has(route))) return undefined
+    const { replica, clock, settings } = this.#dependencies
+    if (this.#isStoreFailing || !replica.isValid || this.#stopped.signal.aborted) return UNAVAILABLE
+    return {
+      whenReleased: () => within(clock, settings().fence.commitTimeoutMs, this.#woken),
+      refusal: 'unavailable',
+      detail: this.#isLoaded ? RAISING : LOADING,
+    }
+  }
+
+  /** Begins the first transfer, as soon as the session has announced the names. */
+  start(sessionOpened: Promise<void>): void {
+    const settings = this.#dependencies.settings()
+    this.#last = sessionOpened.then(() => this.#transfer(settings, () => Promise.resolve()))
+  }
+
+  /**
+   * Like `Replica.announce`, but raises the new scopes before it announces `names`. Call it with
+   * those after each reload, once the writes under the old names have ended.
+   */
+  async announce(naming: Partial<Naming>): Promise<void> {
+    const { replica, settings } = this.#dependencies
+    if (naming.names === undefined) return replica.announce(naming)
+    const current = settings()
+    let announced: Promise<void> | undefined
+    const announce = () => (announced ??= replica.announce(naming))
+    const isDue = () => announced !== undefined || this.#isHistoryLost
+    this.#last = this.#last.then(() => this.#transfer(current, announce))
+    if (current.config.leases === undefined) while (!isDue()) await this.#woken
+    await announce()
+  }
+
+  /** Call it before the fence and the history close. An unfinished transfer never continues. */
+  stop(): void {
+    this.#stopped.abort()
+    for (const cancel of this.#timers) cancel()
+    this.#saved.keep()
+    this.#wakeAll()
+  }
+
+  async #transfer(settings: Snapshot, announce: () => Promise<void>): Promise<void> {
+    if (!this.#isLoaded) this.#setBefore(await this.#fromHistory(() => this.#saved.load()))
+    const next = nextSavedRoutes(this.#before, settings, Date.now())
+    const renames = await this.#findRenames(settings, next)
+    if (renames.length > 0) await this.#raise(renames)
+    const announced = announce()
+    this.#wakeAll()
+    if (renames.length > 0) {
+      await announced
+      // If a reload comes first, its transfer begins again from the same earlier routes.
+      if (!(await this.#whenAgreed(settings, renames))) return
+      next.unraised.push(...listUnraised(await this.#raise(renames), Date.now()))
+    }
+    this.#saved.save(next)
+    this.#unraised.report(next.unraised)
+    this.#isHistoryLost = false
+    this.#dependencies.conditions.clear('renamesUnchecked')
+    this.#setBefore(next)
+  }
+
+  async #findRenames(settings: Snapshot, next: SavedRoutes): Promise<Rename[]> {
+    const { history, clock } = this.#dependencies
+    const labels = changedRoutes(this.#before, settings)
+    if (labels.size === 0) return []
+    // The last write is added to the history just after it has ended.
+    await new Promise<void>((resolve) => clock.afterReading(resolve))
+    const find: History['find'] = (query) => this.#fromHistory(() => history.find(query))
+    return findRenamedScopes({ find, settings, labels, before: this.#before, next })
+  }
+
+  /** Resolves to true when no other session uses the old names, or to false after a reload. */
+  async #whenAgreed({ config }: Snapshot, renames: readonly Rename[]): Promise<boolean> {
+    const { replica, settings } = this.#dependencies
+    const labels = unique(renames.map(({ route }) => route.label))
+    while (settings().config === config) {
+      if (replica.isValid && !labels.some((label) => replica.disputes(label))) return true
+      await this.#pause(POLL_MS)
+    }
+    return false
+  }
+
+  /** Retries until the store has recorded every raise. */
+  async #raise(renames: readonly Rename[]): Promise<MarkedRename[]> {
+    for (;;) {
+      try {
+        const marked = await raiseRenamed(this.#dependencies, renames, this.#stopped.signal)
+        this.#isStoreFailing = false
+        if (!this.#stopped.signal.aborted) return marked
+      } catch (error) {
+        if (!(error instanceof StoreError)) throw error
+        this.#isStoreFailing = true
+        this.#wakeAll()
+      }
+      await this.#pause(RETRY_MS)
+    }
+  }
+
+  /** Retries until `read` succeeds. If that takes too long, the holds end meanwhile. */
+  async #fromHistory<T>(read: () => Promise<T>): Promise<T> {
+    let why = 'it does not respond'
+    const cancel = this.#after(HISTORY_WAIT_MS, () => this.#stopHolding(why))
+    for (;;) {
+      try {
+        const result = await read()
+        cancel()
+        return result
+      } catch (error) {
+        if (!(error instanceof HistoryError)) throw error
+        why = error.message
+        await this.#pause(RETRY_MS)
+      }
+    }
+  }
+
+  #stopHolding(why: string): void {
+    const { conditions, settings } = this.#dependencies
+    if (settings().config.leases !== undefined) return
+    this.#isHistoryLost = true
+    this.#wakeAll()
+    conditions.raise(
+      'renamesUnchecked',
+      { event: 'history_warning' },
+      `the history has been unreadable for ${formatDuration(HISTORY_WAIT_MS)} (${why}), so writes no longer wait for it. If a change of the routes has renamed scopes, stale tokens can pass there`,
+    )
+  }
+
+  #heldRoutes(): ReadonlySet<string> {
+    const settings = this.#dependencies.settings()
+    const { config } = settings
+    if (this.#held?.config === config) return this.#held.labels
+    const changed = changedRoutes(this.#before, settings)
+    const enforcing = config.routes.flatMap(({ path, mode }) => (mode === 'enforce' ? path : []))
+    this.#held = { config, labels: new Set(enforcing.filter((label) => changed.has(label))) }
+    return this.#held.labels
+  }
+
+  #setBefore(before: SavedRoutes | undefined): void {
+    this.#isLoaded = true
+    this.#before = before
+    this.#held = undefined
+    this.#wakeAll()
+  }
+
+  #wakeAll(): void {
+    this.#wake()
+    this.#woken = new Promise((resolve) => (this.#wake = resolve))
+  }
+
+  #pause(ms: number): Promise<void> {
+    return new Promise((resolve) => this.#after(ms, resolve))
+  }
+
+  /** Like `Clock.after`, but never calls `then` after a stop. */
+  #after(ms: number, then: () => void): () => void {
+    if (this.#stopped.signal.aborted) return () => undefined
+    const cancelTimer = this.#dependencies.clock.after(ms, () => {
+      cancel()
+      then()
+    })
+    const cancel = () => {
+      cancelTimer()
+      this.#timers.delete(cancel)
+    }
+    this.#timers.add(cancel)
+    return cancel
+  }
+}
+
+const LOADING =
+  'This replica has not yet read from its history whether the routes have changed. Nothing was forwarded. Try again.'
+
+const RAISING =
+  'This route has changed, and the proxy has not yet raised its scopes to the marks of the old ones. Nothing was forwarded. Try again.'
+
+const UNAVAILABLE: Hold = {
+  whenReleased: undefined,
+  refusal: 'unavailable',
+  detail: REFUSALS.unavailable.detail,
+}
