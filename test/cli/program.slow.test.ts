@@ -6,7 +6,7 @@ import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { request, startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
-import { runProgram, startProgram } from '../support/program.ts'
+import { SHORT_WAITS, runProgram, startProgram } from '../support/program.ts'
 import { startAdminSocket } from './admin-socket.ts'
 import { CLI } from '../support/built.ts'
 
@@ -116,7 +116,7 @@ test('the commands in the log and in the errors of a start work as printed, in a
   const folder = path.join(await temporaryFolder(t), "the proxy's")
   await mkdir(folder)
   const store = path.join(folder, 'marks.db')
-  const circumstances = { folder, settings: { store: { path: store }, fence: { settle: '100ms' } } }
+  const circumstances = { folder, settings: { store: { path: store }, ...SHORT_WAITS } }
   const follow = async (message: string, printed: RegExp, placeholder: RegExp, value: string) => {
     const [command] = printed.exec(message) ?? assert.fail(message)
     const { code, stderr } = await shell(command.replace(placeholder, value), elsewhere)

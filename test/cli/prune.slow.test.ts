@@ -3,7 +3,7 @@ import { test, type TestContext } from 'node:test'
 import type { FileSettings } from '../../src/config/config.ts'
 import { leased } from '../support/lease/asks.ts'
 import { readMetric, startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
-import { startProgram, type Started } from '../support/program.ts'
+import { SHORT_WAITS, startProgram, type Started } from '../support/program.ts'
 import { assertCommand, runJob, stop } from '../support/cli/operator.ts'
 
 /** A stopped proxy, whose scope /jobs/17 has had two leases. */
@@ -71,7 +71,7 @@ test('leases.pruneAfter prunes by itself, from the reload on that sets it', asyn
 
 test('reset frees a scope that a wrong token has locked', async (t) => {
   const { start } = await afterTwoJobs(t)
-  const locked = await start({ fence: { settle: '300ms' } })
+  const locked = await start(SHORT_WAITS)
   assert.equal(await resultsOf(locked, '1700000000', '43'), 'accepted stale')
   await assertCommand(locked, 'reset /jobs/17 43 --yes', 1, /in use by another process/)
   await locked.kill()
@@ -86,7 +86,7 @@ test('reset frees a scope that a wrong token has locked', async (t) => {
     locked,
     'reset /jobs/17 43 --yes',
     0,
-    /waits 300ms.*is 43 now; it was 1700000000/s,
+    /waits 2s.*is 43 now; it was 1700000000/s,
   )
 
   const proxy = await start({})

@@ -10,7 +10,7 @@ import { stop } from '../support/cli/operator.ts'
 import { leased, release } from '../support/lease/asks.ts'
 import { CLI } from '../support/built.ts'
 import { request, startUpstream, temporaryFolder, until } from '../support/harness.ts'
-import { startProgram } from '../support/program.ts'
+import { SHORT_WAITS, startProgram } from '../support/program.ts'
 import { shows } from '../support/docs/excerpt.ts'
 import { captures, read, samplesOf, section } from '../support/docs/pages.ts'
 import { assertTranscript } from './transcript.ts'
@@ -44,7 +44,7 @@ async function installed(t: TestContext) {
       folder,
       env,
       command: ['env', '-C', folder, process.execPath, CLI],
-      settings: { store: {}, data, fence: { settle: '1s' } },
+      settings: { store: {}, data, ...SHORT_WAITS },
     })
   const proxy = await start()
   await symlink(proxy.file, path.join(folder, 'fencing.yaml'))

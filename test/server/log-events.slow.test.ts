@@ -18,6 +18,7 @@ const REPORTED: Readonly<Record<string, Finding['kind']>> = {
   outcome_unknown: 'writes_failing',
   settle_not_configured: 'settle_not_configured',
   response_timeout: 'response_timeout',
+  overdue_write_ended: 'response_timeout',
   barrier_timeout: 'scopes_stuck',
   lease_refused: 'leases_refused',
   write_refused: 'refusals',

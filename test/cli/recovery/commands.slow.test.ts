@@ -103,7 +103,7 @@ test('a repeated resume advises a start if the first was interrupted, and no mar
   // The first resume is killed when it has announced its wait.
   const config = `--config ${it.folder}/config.json`
   await it.type(
-    `exec 3< <(FENCING_PROXY_FENCE_SETTLE=5s exec fencing-proxy ${RESUME} ${config} 2>&1)
+    `exec 3< <(FENCING_PROXY_UPSTREAM_RESPONSE_TIMEOUT=5s exec fencing-proxy ${RESUME} ${config} 2>&1)
     grep -q waits <&3; kill -KILL $!; wait $!; true`,
   )
   const repeated = await it.run(RESUME)
@@ -161,7 +161,8 @@ test('a resume in the wrong directory advises a start only for the store that it
 })
 
 test('a resume says how to create a lost store that only a variable specifies', async (t) => {
-  const it = await staged(t, { env: { FENCING_PROXY_FENCE_SETTLE: '1ms' } })
+  const env = { FENCING_PROXY_UPSTREAM_RESPONSE_TIMEOUT: '2s', FENCING_PROXY_FENCE_SETTLE: '0s' }
+  const it = await staged(t, { env })
   const store = join(it.data, 'marks.db')
   it.env['FENCING_PROXY_STORE_PATH'] = store
   it.shows('resume-no-store', await it.type(`fencing-proxy ${RESUME}`, 1))

@@ -9,7 +9,11 @@ import { connect, startProxy, startUpstream, until, write } from '../../support/
 import type { TestProxy, Upstream } from '../../support/harness.ts'
 import { replicasOf } from '../../support/replicas.ts'
 
-const STREAMS = { routes: [{ path: JOBS, buffer: 0 }], fence: { settle: '3s' } }
+const STREAMS = {
+  routes: [{ path: JOBS, buffer: 0 }],
+  upstream: { responseTimeout: '3s' },
+  fence: { settle: '1s' },
+}
 const LONG_BODY = Buffer.alloc(1_000_000)
 
 /** Sends a part of a body to the API, and disconnects. */
@@ -104,7 +108,7 @@ test('show says how long a whole body can keep a claim waiting', async (t) => {
   void it.send('HEAD /jobs/17', 2, '10.0.0.2', { headers }).catch(() => undefined)
   const show = async () => (await it.run('show /jobs/17')).text
   await until(async () => (await show()).includes('HEAD /jobs/17  10.0.0.2'))
-  assert.match(await show(), /keeps reading its body, the wait can last up to 10 min/)
+  assert.match(await show(), /Wait for up to (9 min 5\d s|10 min)/)
   it.api.server.closeAllConnections()
 })
 

@@ -12,7 +12,12 @@ import { COMPARED_SCOPES } from '../../../src/diagnostics/marks/low-marks.ts'
 import { command } from '../../support/cli/console.ts'
 import { CLI } from '../../support/built.ts'
 import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
-import { startProgram, type Started } from '../../support/program.ts'
+import {
+  SHORT_WAITS,
+  SHORTEST_WAIT_ENV,
+  startProgram,
+  type Started,
+} from '../../support/program.ts'
 import { expectConditions } from '../../support/diagnostics/conditions.ts'
 import { HOUR, JOBS, stage, type Stage } from '../../support/diagnostics/stage.ts'
 
@@ -78,36 +83,38 @@ for (const [what, [finding, cause]] of Object.entries(CAUSES)) {
 }
 
 test('a resume ends a rename, whether or not the new names are known', async (t) => {
-  const fence = { settle: '1ms' }
-  const it = await stage(t, { fence, routes: [{ path: JOBS }, { path: '/files/{name}' }] })
+  const it = await stage(t, { routes: [{ path: JOBS }, { path: '/files/{name}' }] })
   await it.send('PUT /jobs/17/state', 42)
   await it.send('PUT /files/a', 42)
   const routes = [
     { path: JOBS, scope: '/job/{job}' },
     { path: '/files/{name}', scope: '{name}-of-{header.tenant}' },
   ]
-  await it.restart({ fence, routes })
+  await it.restart({ routes })
   await expectConditions(it, 'action scopes_renamed')
   const file = path.join(await temporaryFolder(t), 'config.json')
-  await writeFile(file, JSON.stringify({ fence, data: it.data }))
+  await writeFile(file, JSON.stringify({ data: it.data }))
   const args = [CLI, 'store', 'resume', '--generation', '1', '--config', file]
-  await it.restart({ fence, routes }, {}, () => promisify(execFile)(process.execPath, args))
+  await it.restart({ routes }, {}, () =>
+    promisify(execFile)(process.execPath, args, { env: SHORTEST_WAIT_ENV }),
+  )
   await expectConditions(it)
 })
 
 for (const generation of ['1', '7032']) {
   test(`workers that lack generation ${generation} of a resume are locked out, and its mark is not called wrong`, async (t) => {
-    const fence = { settle: '1ms' }
-    const it = await stage(t, { fence })
+    const it = await stage(t)
     const aboutMarks = async () =>
       (await it.overview()).findings
         .map(({ kind }) => kind)
         .filter((kind) => kind === 'locked_out' || kind === 'mark_too_high')
     await it.send('PUT /jobs/17/state', 42)
     const file = path.join(await temporaryFolder(t), 'config.json')
-    await writeFile(file, JSON.stringify({ fence, data: it.data }))
+    await writeFile(file, JSON.stringify({ data: it.data }))
     const args = [CLI, 'store', 'resume', '--generation', generation, '--config', file]
-    await it.restart({ fence }, {}, () => promisify(execFile)(process.execPath, args))
+    await it.restart({}, {}, () =>
+      promisify(execFile)(process.execPath, args, { env: SHORTEST_WAIT_ENV }),
+    )
     for (const waitMs of [2 * HOUR, 0]) {
       for (let token = 43; token < 50; token++) await it.send('PUT /jobs/17/state', token)
       it.pass(waitMs)
@@ -126,7 +133,7 @@ for (const generation of ['1', '7032']) {
 test('the printed recovery locks old owners out of every scope, known or not', async (t) => {
   const [api, folder] = await Promise.all([startUpstream(t), temporaryFolder(t)])
   const start = (max: string) => {
-    const settings = { fence: { settle: '100ms' }, token: { max } }
+    const settings = { ...SHORT_WAITS, token: { max } }
     return startProgram(t, api.url, { folder, settings })
   }
   const stop = async ({ child, ended }: Started) => {

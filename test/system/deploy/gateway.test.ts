@@ -264,7 +264,11 @@ test('the gateway, started as its manifest says, fences an API with two replicas
     const [flag = ''] = arg.split('=')
     return here[flag] === undefined ? arg : `${flag}=${here[flag]}`
   })
-  const env = { PATH: process.env['PATH'], FENCING_PROXY_FENCE_SETTLE: '1s' }
+  const env = {
+    PATH: process.env['PATH'],
+    FENCING_PROXY_UPSTREAM_RESPONSE_TIMEOUT: '2s',
+    FENCING_PROXY_FENCE_SETTLE: '0s',
+  }
   const gateway = spawn(process.execPath, [CLI, ...args], { env, stdio: 'ignore' })
   t.after(() => gateway.kill('SIGKILL'))
   const isReady = () =>

@@ -48,7 +48,8 @@ function firstPod(workload: KubernetesObject): Pod {
 export async function createNamespace(t: TestContext, databaseUrl?: string) {
   const [api, claims] = [await startUpstream(t), await temporaryFolder(t)]
   const shortWaits = {
-    FENCING_PROXY_FENCE_SETTLE: '100ms',
+    FENCING_PROXY_UPSTREAM_RESPONSE_TIMEOUT: '2s',
+    FENCING_PROXY_FENCE_SETTLE: '0s',
     ...(databaseUrl !== undefined && { FENCING_PROXY_STORE_SESSION_TTL: '2s' }),
   }
   let objects: readonly KubernetesObject[] = []

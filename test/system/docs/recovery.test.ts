@@ -12,6 +12,7 @@ import { CLI } from '../../support/built.ts'
 import { freePort } from '../../support/free-port.ts'
 import { request, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
+import { SHORT_WAITS } from '../../support/program.ts'
 import { ends, startScript, succeeds, waitFor } from '../recipes/script.ts'
 
 const WITHOUT_CURL = lacking(['/usr/bin/curl'], 'curl')
@@ -123,11 +124,11 @@ async function install(t: TestContext, source: Source, startStore: StartStore) {
   const settings = {
     listen: `127.0.0.1:${port}`,
     admin: '127.0.0.1:0',
-    upstream: api.url,
+    upstream: { url: api.url, ...SHORT_WAITS.upstream },
     routes: [{ path: '/**', declare: NAMES }],
     leases: source === 'leases',
     store: store.settings,
-    fence: { settle: '100ms' },
+    fence: SHORT_WAITS.fence,
   }
   await symlink(CLI, path.join(folder, 'fencing-proxy'))
   await writeFile(path.join(folder, 'fencing.yaml'), JSON.stringify(settings))
