@@ -376,6 +376,7 @@ test('a replica that is reloaded first does not admit a stale write before the l
 test('a replica that is reloaded last admits no stale write that only the first has seen', async (t) => {
   const { writer, other, rename } = await twoReplicas(t)
   await rename(writer)
+  await until(() => writer.events('routes_waiting').length > 0)
   await rename(other)
   assert.equal(await statusOf(other.port, 41), 409)
 })

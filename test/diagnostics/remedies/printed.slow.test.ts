@@ -75,7 +75,7 @@ async function deploy(t: TestContext, changes: Partial<FileSettings> = {}) {
   const problems = async () => {
     const { findings } = await getJson<Overview>(running, '/overview')
     return findings
-      .filter(({ severity, kind }) => severity !== 'note')
+      .filter(({ severity }) => severity !== 'note')
       .map((one) => (one.kind === 'condition' ? one.event : one.kind))
   }
   return {
@@ -84,8 +84,8 @@ async function deploy(t: TestContext, changes: Partial<FileSettings> = {}) {
       return running
     },
 
-    async send(token: string | number, job = 17) {
-      return (await write(running.port, token, { path: `/jobs/${job}/state` })).status
+    async send(token: string | number) {
+      return (await write(running.port, token)).status
     },
 
     /** Waits for a finding or a condition, and returns what `status` prints. */
@@ -94,11 +94,10 @@ async function deploy(t: TestContext, changes: Partial<FileSettings> = {}) {
       return (await command(['status', ...flags, '--config', running.file])).output
     },
 
-    async restart(meanwhile?: () => Promise<unknown>, others: Partial<FileSettings> = {}) {
+    async restart(meanwhile?: () => Promise<unknown>) {
       await historyWritten(running)
       await stop(running)
       await meanwhile?.()
-      Object.assign(settings, others)
       running = await startProgram(t, api.url, { folder, settings })
     },
 
