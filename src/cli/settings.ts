@@ -13,6 +13,8 @@ const NPM_HINT = isNpmStart(process.env)
   : ''
 const FILE_HINT = 'To use a configuration file, pass --config FILE.\n'
 const IN_FILE_HINT = 'Or set upstream.url and routes in the configuration file.\n'
+const UPSTREAM_HINT =
+  'Set upstream.url in the configuration file, or add --upstream http://127.0.0.1:9000.\n'
 const NEEDED = `The upstream URL and what to fence are required. To fence every write under the name of its worker's lock:
   ${START} --declare maintenance
 Or, to take each scope from the path:
@@ -74,9 +76,14 @@ export function reportConfigErrors(
     const declare = notPath.from === '--scope' ? '--declare' : 'FENCING_PROXY_DECLARE'
     process.stderr.write(`For the name of a lock, use ${declare} instead.\n`)
   }
-  if (!errors.some(isNeeded)) return
+  const lacks = (path: string) => errors.some((one) => one.path === path && one.found === MISSING)
   const hasFile = fileOf({ file: config, env: process.env }) !== undefined
-  process.stderr.write(`${NEEDED}${hasFile ? IN_FILE_HINT : FILE_HINT}${NPM_HINT}`)
+  // A file's routes exclude the flags that `NEEDED` suggests.
+  if (hasFile && !lacks('routes')) {
+    if (lacks('upstream.url')) process.stderr.write(`${UPSTREAM_HINT}${NPM_HINT}`)
+  } else if (lacks('routes') || lacks('upstream.url')) {
+    process.stderr.write(`${NEEDED}${hasFile ? IN_FILE_HINT : FILE_HINT}${NPM_HINT}`)
+  }
 }
 
 /** Does not repeat the arguments, because one may be a URL with a password. */
@@ -94,9 +101,4 @@ function isNameAsPath({ from, allowed }: ConfigError): boolean {
   return (
     allowed === NO_LEADING_SLASH && (from === '--scope' || from.endsWith('FENCING_PROXY_SCOPE'))
   )
-}
-
-/** Whether the error is about a missing upstream or missing routes. */
-function isNeeded({ path, found }: ConfigError): boolean {
-  return found === MISSING && (path === 'upstream.url' || path === 'routes')
 }

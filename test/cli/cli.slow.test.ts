@@ -275,6 +275,14 @@ describe('wrong use', () => {
     assert.doesNotMatch(stderr, /are required/)
   })
 
+  test('a file with routes but no upstream gets no advice to add --declare', () => {
+    const file = join(directory, 'routes-only.yaml')
+    writeFileSync(file, 'routes: [{ path: /a }]')
+    const { stderr } = run(['serve', '--config', file])
+    assert.match(stderr, /add --upstream /)
+    assert.doesNotMatch(stderr, /--declare|--scope/)
+  })
+
   test('a file that does not exist gets a clear message', () => {
     const { status, stderr } = run(['serve', '--config', 'none.yaml'])
     assert.equal(status, 2)
