@@ -56,33 +56,23 @@ test('a second loss does not make a stale token that has passed the expected one
   await expectConditions(it, LOST)
 })
 
-const CAUSES = {
-  'lost marks': [LOST, loseStore],
-  'renamed scopes': [
-    'action scopes_renamed',
-    (it: Stage) => it.restart({ routes: [{ path: JOBS, scope: '/job/{job}' }] }),
-  ],
-} as const
+test('lost marks are reported beyond those that are compared at once', async (t) => {
+  const it = await stage(t)
+  const writeRecent = async () => {
+    for (let job = 1; job <= COMPARED_SCOPES; job++) await it.send(`PUT /jobs/${job}`, 42)
+  }
+  await it.send('PUT /jobs/0', 42)
+  await writeRecent()
+  await loseStore(it)
+  await expectConditions(it, LOST)
+  await writeRecent()
+  await expectConditions(it, LOST)
+  assert.match((await it.run('status')).text, /\/jobs\/0\b/)
+  await it.send('PUT /jobs/0', 42)
+  await expectConditions(it)
+})
 
-for (const [what, [finding, cause]] of Object.entries(CAUSES)) {
-  test(`${what} are reported beyond those that are compared at once`, async (t) => {
-    const it = await stage(t)
-    const writeRecent = async () => {
-      for (let job = 1; job <= COMPARED_SCOPES; job++) await it.send(`PUT /jobs/${job}`, 42)
-    }
-    await it.send('PUT /jobs/0', 42)
-    await writeRecent()
-    await cause(it)
-    await expectConditions(it, finding)
-    await writeRecent()
-    await expectConditions(it, finding)
-    assert.match((await it.run('status')).text, /\/jobs\/0\b/)
-    await it.send('PUT /jobs/0', 42)
-    await expectConditions(it)
-  })
-}
-
-test('a resume ends a rename, whether or not the new names are known', async (t) => {
+test('a resume ends the report of new scopes that the proxy cannot raise', async (t) => {
   const it = await stage(t, { routes: [{ path: JOBS }, { path: '/files/{name}' }] })
   await it.send('PUT /jobs/17/state', 42)
   await it.send('PUT /files/a', 42)
@@ -91,7 +81,7 @@ test('a resume ends a rename, whether or not the new names are known', async (t)
     { path: '/files/{name}', scope: '{name}-of-{header.tenant}' },
   ]
   await it.restart({ routes })
-  await expectConditions(it, 'action scopes_renamed')
+  await expectConditions(it, 'action scopes_renamed', 'warning scopes_raised')
   const file = path.join(await temporaryFolder(t), 'config.json')
   await writeFile(file, JSON.stringify({ data: it.data }))
   const args = [CLI, 'store', 'resume', '--generation', '1', '--config', file]
@@ -201,5 +191,5 @@ test('a proxy that outlives history.keep still notices a rename after a crash', 
     await until(() => !existsSync(`${file}-wal`))
     await copyFile(crashed, file)
   })
-  await expectConditions(it, 'action scopes_renamed')
+  assert.equal((await it.send('PUT /jobs/17/state', 41)).status, 409)
 })
