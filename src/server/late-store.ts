@@ -3,13 +3,14 @@
  * So if the next run starts without the store too, it waits as after a crash, counted from its start.
  */
 import { FIRST_SESSION_MS } from '../core/fence/replica/first-session.ts'
+import { DeferredStore } from '../stores/sqlite/deferred.ts'
 import type { Components } from './assemble.ts'
 
 /** Call it just before the replica starts. */
 export function waitIfStoreIsLate(components: Components): void {
   const { replica, renames, settings, store, clock, isShared, isStoreDeferred } = components
   // The process that has locked the store records its own writes.
-  const hasFailed = isStoreDeferred && !('isLocked' in store && store.isLocked === true)
+  const hasFailed = isStoreDeferred && !(store instanceof DeferredStore && store.wasLocked)
   const startedAt = clock.now()
   let isFirst = true
   replica.onSessionOpened(() => {

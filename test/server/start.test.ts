@@ -8,7 +8,15 @@ import type { Builders } from '../../src/server/builders.ts'
 import { StartError } from '../../src/server/errors.ts'
 import { StoreError } from '../../src/core/store/store.ts'
 import { freePort } from '../support/free-port.ts'
-import { gate, request, startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
+import {
+  gate,
+  request,
+  SHORT_TIMEOUT,
+  startUpstream,
+  temporaryFolder,
+  until,
+  write,
+} from '../support/harness.ts'
 import { leased, release } from '../support/lease/asks.ts'
 import { replicasOf } from '../support/replicas.ts'
 import { beforeCommits, withCalls, withStore } from '../support/store.ts'
@@ -44,7 +52,8 @@ test('with a store that opens late, reads pass at once, and writes only when it 
     ...(await open(...args)),
     isDeferred: true,
   })
-  const proxy = await start({}, { store })
+  // Writes then also wait as after a crash.
+  const proxy = await start({ ...SHORT_TIMEOUT, fence: { settleMs: 0 } }, { store })
   const early = await Promise.all([request(proxy.port, {}), write(proxy.port, 41)]).finally(
     opened.open,
   )
