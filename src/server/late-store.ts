@@ -15,7 +15,9 @@ export function waitIfStoreIsLate(components: Components): void {
   let isFirst = true
   replica.onSessionOpened(() => {
     const passedMs = clock.now() - startedAt
-    const isLate = isFirst && (isShared ? passedMs > FIRST_SESSION_MS : hasFailed)
+    // A distant store is only slow, and a cold start can make the first attempt time out.
+    const wasAway = passedMs > FIRST_SESSION_MS && replica.status.hasEverFailed
+    const isLate = isFirst && (isShared ? wasAway : hasFailed)
     isFirst = false
     const leftMs = settings.current.announced.settleMs - passedMs
     if (isLate && leftMs > 0) renames.awaitUnknownWrites(leftMs)

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { FIRST_SESSION_MS } from '../../src/core/fence/replica/first-session.ts'
-import { DiskError, LockedError, type StoreError } from '../../src/core/store/store.ts'
+import { DiskError, LockedError, StoreError } from '../../src/core/store/store.ts'
 import { openOrWait } from '../../src/stores/sqlite/deferred.ts'
 import { SqliteStore } from '../../src/stores/sqlite/sqlite.ts'
 import {
@@ -16,7 +16,7 @@ import {
 } from '../support/harness.ts'
 import { replicasOf } from '../support/replicas.ts'
 
-const WAIT_MS = 8_000
+const WAIT_MS = 12_000
 const TIMES = {
   upstream: { responseTimeoutMs: WAIT_MS },
   fence: { settleMs: 5_000, isSettleConfigured: false, takeoverTimeoutMs: 50 },
@@ -59,13 +59,22 @@ describe('a proxy', { concurrency: true }, () => {
     assert.match(String(proxy.events('routes_waiting')[0]?.['msg']), /started without its store/)
   })
 
-  test('waits as after a crash if its shared store has responded late', async (t) => {
+  test('waits as after a crash if its shared store was away at the start', async (t) => {
     const { join } = replicasOf(t, (await startUpstream(t)).url, TIMES)
     const startedAt = performance.now()
-    const isBack = delay(FIRST_SESSION_MS + 500)
-    const proxy = await join({}, () => isBack)
+    const proxy = await join({}, () => {
+      if (performance.now() - startedAt < FIRST_SESSION_MS + 1_500)
+        throw new StoreError('it is away')
+    })
     assert.match(await refusalsAt(proxy.port), /started without its store/)
     assert.ok(performance.now() - startedAt >= WAIT_MS)
+  })
+
+  test('does not wait if its shared store was only slow', async (t) => {
+    const { join } = replicasOf(t, (await startUpstream(t)).url, TIMES)
+    const hasResponded = delay(FIRST_SESSION_MS + 500)
+    const proxy = await join({}, () => hasResponded)
+    assert.doesNotMatch(await refusalsAt(proxy.port), /started without its store/)
   })
 
   test('does not wait if another process has only locked its store', async (t) => {

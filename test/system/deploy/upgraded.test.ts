@@ -6,7 +6,7 @@ import { test } from 'node:test'
 import { createFaultyDisk, noFaultyDisk } from '../../support/faults/disk.ts'
 import { startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startAndUninstall } from '../../support/installation.ts'
-import { startProgram } from '../../support/program.ts'
+import { SHORT_WAITS, startProgram } from '../../support/program.ts'
 
 const skip = noFaultyDisk
 
@@ -19,7 +19,7 @@ test('a store whose disk recovers opens after the program was deleted', { skip }
 
   const disk = createFaultyDisk('fence.db')
   disk.fail('eio-fsync')
-  const program = await startAndUninstall(t, url, { folder, env: disk.env })
+  const program = await startAndUninstall(t, url, { folder, env: disk.env, settings: SHORT_WAITS })
   t.after(() => disk.remove())
   assert.equal((await write(program.port, 41)).status, 503)
 

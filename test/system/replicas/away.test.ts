@@ -71,7 +71,7 @@ overEach(1, (server) => {
   })
 
   test('a replica that starts while the store is away serves reads, and is ready with the first response', async (t) => {
-    const fleet = await startFleet(t, server())
+    const fleet = await startFleet(t, server(), SHORT_WAITS)
     await server().kill()
     const replica = await fleet.start()
     assert.ok(await readPasses(replica))

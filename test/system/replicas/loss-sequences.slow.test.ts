@@ -13,6 +13,7 @@ import { acquire, release, type Leased } from '../../support/lease/asks.ts'
 import { QUIET, resumeNow } from '../../support/stores/session.ts'
 import { request, until, write } from '../../support/harness.ts'
 import { sequencesOf } from '../../support/sequences.ts'
+import { SHORT_WAITS } from '../../support/program.ts'
 import { startFleet, TTL_MS } from './fleet.ts'
 import { LOSING_SERVERS, type LosingServer } from './losing.ts'
 import { IS_FULL_RUN } from '../../support/full-run.ts'
@@ -84,7 +85,7 @@ async function play(
   mode: Mode,
   source: Source,
 ): Promise<void> {
-  const fleet = await startFleet(t, { store: () => server.store })
+  const fleet = await startFleet(t, { store: () => server.store }, SHORT_WAITS)
   const start = () => fleet.start(source === 'leases' ? { leases: {} } : {})
   const config = { ...server.store, sessionTtlMs: TTL_MS } as SharedStoreConfig
   const store = await openShared(config, QUIET)

@@ -4,6 +4,7 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { readMetric, request, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
+import { SHORT_WAITS } from '../../support/program.ts'
 import { isReady, startFleet } from './fleet.ts'
 
 test(
@@ -21,9 +22,13 @@ test(
     const passwordFile = path.join(await temporaryFolder(t), 'password')
     await writeFile(passwordFile, 'wrong')
     const url = server.url.replace('postgres@', 'fence@')
-    const fleet = await startFleet(t, {
-      store: (schema) => ({ type: 'postgres', url, schema, passwordFile }),
-    })
+    const fleet = await startFleet(
+      t,
+      {
+        store: (schema) => ({ type: 'postgres', url, schema, passwordFile }),
+      },
+      SHORT_WAITS,
+    )
     const replica = await fleet.start()
     const why = async () => (await request(replica.adminPort, { path: '/readyz' })).body
     await until(async () => (await why()).includes('password authentication failed'))

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { after, describe, test, type TestContext } from 'node:test'
-import type { FileSettings } from '../../../src/config/config.ts'
 import { createFaultyDisk, noFaultyDisk, type DiskFault } from '../../support/faults/disk.ts'
 import {
   readMetric,
@@ -13,7 +12,13 @@ import {
   write,
   type HttpResponse,
 } from '../../support/harness.ts'
-import { runProgram, whenStarted, type Started } from '../../support/program.ts'
+import {
+  runProgram,
+  SHORT_WAITS,
+  whenStarted,
+  type Settings,
+  type Started,
+} from '../../support/program.ts'
 
 /** The real program, with its store on a disk that fails on command. Each test has its own disk. */
 
@@ -22,7 +27,7 @@ const at = (job: number) => ({ path: `/jobs/${job}/state` })
 function setUp() {
   const disk = createFaultyDisk('faulty')
   after(() => disk.remove())
-  const open = async (t: TestContext, differing: Partial<FileSettings> = {}) => {
+  const open = async (t: TestContext, differing: Settings = {}) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const store = { path: path.join(folder, 'faulty', 'fence.db') }
@@ -127,7 +132,7 @@ describe('a faulty disk', { skip: noFaultyDisk, concurrency: 2 }, () => {
   for (const [fault, words] of problems) {
     test(`${fault} at the start: reads are served, writes refused; once it is over, the fence is what it was`, async (t) => {
       const { disk, open } = setUp()
-      const { forwarded, start } = await open(t)
+      const { forwarded, start } = await open(t, SHORT_WAITS)
       const before = await start()
       await write(before.port, 41)
       await before.kill()

@@ -14,6 +14,7 @@ export class Health {
   readonly #failures = new Set<string>()
   #lastError = NO_RESPONSE
   #hasBegun = false
+  #hasEverFailed = false
   /** When the latest commit was sent. Undefined while the commit loop is idle. */
   #sentAt: number | undefined
 
@@ -24,6 +25,11 @@ export class Health {
   /** Whether any commit has succeeded. */
   get hasBegun(): boolean {
     return this.#hasBegun
+  }
+
+  /** Whether any commit has failed or was refused. */
+  get hasEverFailed(): boolean {
+    return this.#hasEverFailed
   }
 
   /** Whether the last commit has failed. The store may still apply a failed commit. */
@@ -73,12 +79,14 @@ export class Health {
 
   failed(error: StoreError): void {
     this.#failures.add(error.message)
+    this.#hasEverFailed = true
     this.#lastError = error
   }
 
   /** The store has responded that the session is gone. No earlier commit can apply any more. */
   refused(error: StoreError): void {
     this.#failures.clear()
+    this.#hasEverFailed = true
     this.#lastError = error
   }
 }
