@@ -102,3 +102,8 @@ function isNameAsPath({ from, allowed }: ConfigError): boolean {
     allowed === NO_LEADING_SLASH && (from === '--scope' || from.endsWith('FENCING_PROXY_SCOPE'))
   )
 }
+
+/** Whether the error is about a missing upstream or missing routes. */
+function isNeeded({ path, found }: ConfigError): boolean {
+  return found === MISSING && (path === 'upstream.url' || path === 'routes')
+}
