@@ -7,6 +7,9 @@ import { report } from './report.ts'
 /** Fixed histories. Each has one thing that the checker must find, or must accept. */
 
 const PROMISED = { settleMs: 600, responseTimeoutMs: 800 }
+
+/** The response timeout of a write that was sent then is over at 0, so only the end of its exchange counts. */
+const LONG_AGO = -PROMISED.responseTimeoutMs
 const SCOPE = '/jobs/1'
 
 type At = (happened: NewEvent) => Happening
@@ -145,12 +148,25 @@ describe('rules 1 and 2', () => {
     assert.equal(ruleOf(newer, older), 1)
   })
 
-  const aborted = { sent: 0, begun: 10, applied: 12, received: 102, status: 502, result: 'unknown' }
+  const aborted = {
+    sent: LONG_AGO,
+    begun: 10,
+    applied: 12,
+    received: 102,
+    status: 502,
+    result: 'unknown',
+  }
   const cut = [at(100)({ kind: 'cut', port: 1 })]
 
   test('after an unknown outcome, a newer write must not begin before settle has passed since the connection broke', () => {
     assert.equal(ruleOf(write('a', 1, aborted), cut, ordinary('b', 2, 680)), 2)
     assert.equal(ruleOf(write('a', 1, aborted), cut, ordinary('b', 2, 690)), undefined)
+  })
+
+  test('after an unknown outcome, the response timeout and settle add up', () => {
+    const recent = write('a', 1, { ...aborted, sent: 0 })
+    assert.equal(ruleOf(recent, cut, ordinary('b', 2, 1_380)), 2)
+    assert.equal(ruleOf(recent, cut, ordinary('b', 2, 1_395)), undefined)
   })
 
   test('that the upstream sent a response, which was lost, shortens nothing', () => {
@@ -159,13 +175,13 @@ describe('rules 1 and 2', () => {
   })
 
   test('a cut of an earlier connection from the same port is not taken for its end', () => {
-    const earlier = [at(-50)({ kind: 'cut', port: 1 })]
+    const earlier = [at(LONG_AGO - 50)({ kind: 'cut', port: 1 })]
     assert.equal(ruleOf(earlier, write('a', 1, aborted), cut, ordinary('b', 2, 600)), 2)
   })
 
   test('a write aborted by a newer owner settles from the moment at which the newer one was sent, at the earliest', () => {
     const superseded = write('a', 1, {
-      sent: 0,
+      sent: LONG_AGO,
       begun: 10,
       received: 60,
       status: 409,
@@ -194,11 +210,11 @@ describe('rules 1 and 2', () => {
     assert.equal(ruleOf(left, ordinary('b', 2, 300)), undefined)
   })
 
-  test('after a crash, settle counts from the next start', () => {
+  test('after a crash, the response timeout and settle add up', () => {
     const inFlight = write('a', 1, { sent: 0, begun: 10, applied: 12, broken: 51 })
     const restart = crash(50, 52, 60, 300)
-    assert.equal(ruleOf(inFlight, restart, ordinary('b', 2, 640)), 2)
-    assert.equal(ruleOf(inFlight, restart, ordinary('b', 2, 651)), undefined)
+    assert.equal(ruleOf(inFlight, restart, ordinary('b', 2, 1_380)), 2)
+    assert.equal(ruleOf(inFlight, restart, ordinary('b', 2, 1_395)), undefined)
     assert.equal(ruleOf(inFlight, restart, ordinary('b', 1, 310)), undefined, 'the same token')
   })
 
@@ -371,7 +387,7 @@ describe('leases of the sidecar', () => {
 
   test('rule 8: a write aborted by a grant settles from its request on, at the earliest', () => {
     const superseded = write('w', 1, {
-      sent: 0,
+      sent: LONG_AGO,
       begun: 10,
       received: 60,
       status: 409,
@@ -382,8 +398,12 @@ describe('leases of the sidecar', () => {
     assert.equal(ruleOf(superseded, next(651)), undefined)
     const lost = lease('z', 0, { asked: 20, lost: 40 })
     assert.equal(ruleOf(superseded, lost, next(621)), undefined, 'it may have been another')
-    const early = lease('z', 0, { asked: -40, lost: -30 })
-    const between = lease('y', 1, { asked: -20, granted: -10, released: -5 })
+    const early = lease('z', 0, { asked: LONG_AGO - 40, lost: LONG_AGO - 30 })
+    const between = lease('y', 1, {
+      asked: LONG_AGO - 20,
+      granted: LONG_AGO - 10,
+      released: LONG_AGO - 5,
+    })
     assert.equal(ruleOf(superseded, early, between, next(640)), 8)
   })
 
@@ -446,7 +466,7 @@ describe('leases of the sidecar', () => {
   })
 
   test('rule 8: settling counts, and so does what is applied after the response', () => {
-    const unknown = { sent: 0, begun: 10, received: 102, status: 502, result: 'unknown' }
+    const unknown = { sent: LONG_AGO, begun: 10, received: 102, status: 502, result: 'unknown' }
     const cut = [at(100)({ kind: 'cut', port: 1 })]
     const next = (granted: number) => lease('b', 2, { asked: 110, granted })
     assert.equal(ruleOf(write('w', 1, unknown), cut, next(690)), 8)

@@ -13,7 +13,7 @@ import { byScope } from './several.ts'
  * moments that are certain. A newer write began too early if it began before the earliest moment at
  * which the older one can have ended. An older write that was applied too late is the sidecar's fault,
  * unless `settle` had passed since the outcome was certainly unknown. A response after which the API works on
- * (a 202, or a gateway's 502 or 504) leaves the outcome unknown, too.
+ * (a 202, or a gateway's 502, 503 or 504) leaves the outcome unknown, too.
  *
  * Several sidecars promise the same, with four differences:
  * - A sidecar that loses the store, is paused or dies is evicted by the others. What it had in flight has an
@@ -94,7 +94,6 @@ interface WriteTrace {
   /** Whether the response left the outcome open. */
   worksOn: boolean
   response: HttpResponse | undefined
-  left: number | undefined
   broken: number | undefined
 }
 
@@ -140,8 +139,7 @@ interface ScopeTrace {
 interface UncleanEnd {
   readonly from: number
   readonly to: number
-  /** When the next sidecar began to start, and when it was seen to run. */
-  nextStarts: number
+  /** When the next sidecar was seen to run. */
   nextRuns: number
 }
 
@@ -201,7 +199,6 @@ function collect(happenings: readonly Happening[]): Account {
           responded: undefined,
           worksOn: false,
           response: undefined,
-          left: undefined,
           broken: undefined,
         }
         writes.set(it.write, trace)
@@ -299,12 +296,10 @@ function collect(happenings: readonly Happening[]): Account {
         const restart = restarts.at(-1)
         if (it.does === 'starts' && restart?.starts === Infinity) restart.starts = it.at
         if (it.does === 'killed') {
-          uncleanEnds.push({ from: ends, to: it.at, nextStarts: Infinity, nextRuns: Infinity })
+          uncleanEnds.push({ from: ends, to: it.at, nextRuns: Infinity })
         }
         const last = uncleanEnds.at(-1)
         if (last === undefined || last.nextRuns !== Infinity) break
-        // The last one that began to start is the one that runs.
-        if (it.does === 'starts') last.nextStarts = it.at
         if (it.does === 'runs') last.nextRuns = it.at
         break
       }
@@ -320,10 +315,9 @@ function collect(happenings: readonly Happening[]): Account {
         trace.worksOn = it.worksOn ?? false
         break
       }
-      case 'left':
       case 'broken': {
         const trace = writes.get(it.write)
-        if (trace !== undefined) trace[it.kind] = it.at
+        if (trace !== undefined) trace.broken = it.at
         break
       }
       default:
@@ -452,7 +446,7 @@ const SEEN_WITHIN_MS = HELD_WITHIN_MS + 100
 
 /** The earliest moment at which a write that began may have ended, so that newer ones may begin. */
 function earliestEnd(
-  { cuts, closes, pauses, uncleanEnds }: Account,
+  { cuts, closes, pauses }: Account,
   write: WriteTrace,
   newerSent: number,
   { settleMs, responseTimeoutMs, isShared = false }: Promised,
@@ -460,9 +454,10 @@ function earliestEnd(
   const { response, sent, worksOn, responded = Infinity } = write
   const byResponse = worksOn ? responded + settleMs : responded
   const cut = firstAfter(cuts, write) ?? Infinity
-  // The response or the body timed out.
+  // If the outcome is unknown, the API may take until then, and work for `settle` after that.
   const timeout = sent + responseTimeoutMs
-  const settled = (...unknownFrom: number[]) => Math.max(sent, Math.min(...unknownFrom)) + settleMs
+  const settled = (...unknownFrom: number[]) =>
+    Math.max(timeout, Math.min(...unknownFrom)) + settleMs
   if (isFinal(write)) return responded
   if (isShared) {
     // Whatever its reason is, a sidecar that gives a write up closes the connection. If it is paused, others
@@ -477,11 +472,7 @@ function earliestEnd(
   if (response?.status === 502) return settled(cut === Infinity ? sent : cut)
   if (response !== undefined) return settled(timeout)
   // Nobody learned how it ended.
-  const crashes = uncleanEnds
-    .filter(({ from, to }) => to > sent && from < (write.broken ?? Infinity))
-    .map(({ nextStarts }) => nextStarts)
-  const left = write.left ?? Infinity
-  return Math.min(byResponse, settled(cut, timeout, newerSent, left, ...crashes))
+  return Math.min(byResponse, settled(timeout))
 }
 
 /** Whether the client got a response of the upstream after which nothing more is applied. */

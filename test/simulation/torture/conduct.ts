@@ -13,7 +13,7 @@ export interface Conduct {
     | 'dripping'
     /** 413, before the body is read. Nothing is applied. */
     | 'early'
-    /** No response for longer than the sidecar waits. */
+    /** No response until the write is overdue. */
     | 'none'
     /** The connection is reset, perhaps before the write is applied. */
     | 'reset'
@@ -22,6 +22,7 @@ export interface Conduct {
     /** This status comes at `responseMs`, and the API works on: it has queued the write, or its gateway gave up. */
     | 202
     | 502
+    | 503
     | 504
   readonly responseBytes: number
 }
@@ -48,7 +49,7 @@ export function chooseConduct(
   leaves: boolean,
 ): Conduct {
   if (faults.has('gateway-timeout') && random.chance(0.04)) {
-    return workingOn(random, random.pick<502 | 504>([502, 504]))
+    return workingOn(random, random.pick<502 | 503 | 504>([502, 503, 504]))
   }
   if (faults.has('work-after-202') && random.chance(0.04)) return workingOn(random, 202)
   const resets = faults.has('reset-upstream') && random.chance(0.06)
@@ -72,7 +73,7 @@ export function chooseConduct(
   }
 }
 
-function workingOn(random: Random, status: 202 | 502 | 504): Conduct {
+function workingOn(random: Random, status: 202 | 502 | 503 | 504): Conduct {
   return {
     applyMs: random.between(APPLIED_WITHIN_MS / 2, APPLIED_WITHIN_MS),
     responseMs: random.between(0, APPLIED_WITHIN_MS / 3),

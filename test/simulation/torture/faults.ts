@@ -46,7 +46,7 @@ const REST_MS: Record<Fault['place'], readonly [number, number]> = {
 const WEATHER_MS = [200, 2 * RESPONSE_TIMEOUT_MS] as const
 
 /** After this time, a silent sidecar is evicted. */
-const EVICTED_AFTER_MS = SESSION_TTL_MS + SETTLE_MS
+const EVICTED_AFTER_MS = SESSION_TTL_MS + RESPONSE_TIMEOUT_MS + SETTLE_MS
 
 /** Too short for a session to end, or long enough for an eviction. */
 function silenceMs(random: Random, short = 0.3): number {

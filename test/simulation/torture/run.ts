@@ -28,6 +28,7 @@ import { Random } from '../../support/simulation/random.ts'
 import type { ToRelay } from './relay.ts'
 import {
   LEASE_MS,
+  LONGEST_SETTLE_MS,
   RESPONSE_TIMEOUT_MS,
   SETTLE_MS,
   SHARED_TIMEOUTS,
@@ -162,7 +163,7 @@ async function conclude(
     return
   }
   for (const sidecar of world.sidecars) {
-    if (!(await holdsWithin(SETTLE_MS + 5_000, () => sidecar.isIdle()))) {
+    if (!(await holdsWithin(LONGEST_SETTLE_MS + 5_000, () => sidecar.isIdle()))) {
       append({ kind: 'stuck', why: 'something stays in flight, waiting or settling' })
       return
     }
@@ -380,7 +381,7 @@ function remembering(disk: FaultyDisk) {
   }
 }
 
-const PROGRESS_WITHIN_MS = 10_000
+const PROGRESS_WITHIN_MS = LONGEST_SETTLE_MS + 10_000
 
 /** Takes 6 seconds. Chunked, or the sidecar would collect it first. */
 const LONG_UPLOAD = {

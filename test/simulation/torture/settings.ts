@@ -1,6 +1,8 @@
 /** The sidecar's times in a run. Short, so that there are many takeovers; long enough for a busy machine. */
 export const SETTLE_MS = 600
 export const RESPONSE_TIMEOUT_MS = 800
+/** The longest time for which a write settles. That is one that the sidecar has closed when it was overdue. */
+export const LONGEST_SETTLE_MS = 10 * RESPONSE_TIMEOUT_MS + SETTLE_MS
 export const SHUTDOWN_TIMEOUT_MS = 4_000
 
 /**

@@ -60,7 +60,7 @@ async function apply(
   const isLate = now() - whole > 2 * APPLIED_WITHIN_MS
   if (!isLate) append({ kind: 'applied', write, bytes })
   await delay(Math.max(0, conduct.responseMs - conduct.applyMs))
-  await reply(res, write, isLate ? 503 : 200, conduct)
+  await reply(res, write, isLate ? 500 : 200, conduct)
 }
 
 async function reply(
@@ -93,6 +93,7 @@ async function reply(
     case 'early':
     case 202:
     case 502:
+    case 503:
     case 504:
       return
     default:

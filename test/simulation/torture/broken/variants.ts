@@ -209,21 +209,25 @@ const endingWithClient = withSend((forwarder, outgoing) => {
 })
 
 /** Treats a response with this status as the end of the write. */
-const endingWithStatus = (status: number) =>
+export const endingWithStatus = (status: number) =>
   withFacts((facts) => (facts.status === status ? FINAL : facts))
 
 /** Changes what each exchange reports. */
-export function withFacts(change: (facts: ExchangeFacts) => ExchangeFacts): Partial<Builders> {
+export function withFacts(
+  change: (facts: ExchangeFacts, outgoing: Outgoing) => ExchangeFacts,
+): Partial<Builders> {
   return withSend((forwarder, outgoing) => {
     const exchange = forwarder.send(outgoing)
-    const ended = exchange.ended.then(change)
+    const ended = exchange.ended.then((facts) => change(facts, outgoing))
     return { ended, overtake: () => exchange.overtake(), abort: () => exchange.abort() }
   })
 }
 
-const FINAL: ExchangeFacts = { sent: 'all', status: 200, endedBy: 'upstream' }
+export const FINAL: ExchangeFacts = { sent: 'all', status: 200, endedBy: 'upstream' }
 
-function withSend(send: (real: Forwarder, outgoing: Outgoing) => Exchange): Partial<Builders> {
+export function withSend(
+  send: (real: Forwarder, outgoing: Outgoing) => Exchange,
+): Partial<Builders> {
   return {
     forwarder(settings) {
       const real = createForwarder(settings)
@@ -255,6 +259,7 @@ export const BROKEN = {
   'slot released when the client disconnects': endingWithClient,
   'no settling after a 202': endingWithStatus(202),
   'no settling after a 502': endingWithStatus(502),
+  'no settling after a 503': endingWithStatus(503),
   'no settling after a 504': endingWithStatus(504),
   'no settling after an early response': endingWithStatus(413),
   'settling forgotten at a clean stop': withStore(forgettingSettleAtStop),

@@ -27,8 +27,9 @@ export interface Schedule {
   /** Two replicas share it. Without one, `a` and `b` are the same proxy, over SQLite. */
   readonly store?: SharedStore
   readonly leases?: Grantor
-  /** For a schedule in which this time has to pass. */
+  /** For a schedule in which these times have to pass. */
   readonly settleMs?: number
+  readonly responseTimeoutMs?: number
   readonly sessionTtlMs?: number
   run(a: ProxyUnderTest, b: ProxyUnderTest): Promise<void>
 }
@@ -46,7 +47,7 @@ export async function runSchedule(
   const upstream = await startUpstream(t, append)
   const timeouts: Timeouts = {
     settleMs,
-    responseTimeoutMs: LONG_MS,
+    responseTimeoutMs: schedule.responseTimeoutMs ?? LONG_MS,
     takeoverTimeoutMs: 2 * LONG_MS,
     clientTimeoutMs: LONG_MS,
   }

@@ -27,6 +27,7 @@ const REPLICAS: readonly Schedule[] = [
     store: 'postgres',
     sessionTtlMs: SESSION_TTL_MS,
     settleMs: 100,
+    responseTimeoutMs: 3_000,
     async run(a, b) {
       const older = await a.beginUpload('1')
       a.link.become('cut')
@@ -48,7 +49,7 @@ const REPLICAS: readonly Schedule[] = [
       await a.process.kill()
       const onlySettleIsLeft = async () => {
         const leftMs = await b.settlingMs()
-        return leftMs > SESSION_TTL_MS && leftMs < LONG_MS
+        return leftMs > SESSION_TTL_MS && leftMs < 2 * LONG_MS
       }
       await b.takeOver('2', onlySettleIsLeft)
       older.upstream.apply()
@@ -169,6 +170,7 @@ const SETTLING: readonly Schedule[] = [
   },
   worksOnAfter(202, { 'no settling after a 202': 1 }),
   worksOnAfter(502, { 'no settling after a 502': 1 }),
+  worksOnAfter(503, { 'no settling after a 503': 1 }),
   worksOnAfter(504, { 'no settling after a 504': 1 }),
   {
     name: 'a clean restart after a 504',
@@ -215,7 +217,6 @@ const MARKS: readonly Schedule[] = [
   {
     name: 'a crash during the first write of a new owner',
     catches: { 'commit after the forward': 5, 'float tokens': 5 },
-    settleMs: 100,
     async run(proxy) {
       // Both round to the same floating-point number.
       const [older, newer] = [String(2n ** 60n + 1n), String(2n ** 60n + 2n)]
@@ -233,6 +234,7 @@ const LEASES: readonly Schedule[] = [
     catches: { 'grant before the commit': 5, 'leases forgotten at a restart': 7 },
     leases: 'sidecar',
     settleMs: 100,
+    responseTimeoutMs: 100,
     async run(proxy) {
       await proxy.lease()
       await proxy.process.killAndStart()

@@ -143,8 +143,7 @@ function settingsOf(
     shutdownTimeout: undefined,
     shutdownDelay: `${shutdownDelayMsOf(round)}ms`,
     upstream: { url: `http://127.0.0.1:${upstreamPort}`, responseTimeout, maxConnections },
-    // A shared store has no default for `settle`.
-    fence: round.store === 'sqlite' ? { takeoverTimeout } : { settle: '60s' },
+    fence: round.store === 'sqlite' ? { takeoverTimeout } : {},
     routes: [{ path: '/**', declare }],
   }
 }
