@@ -4,38 +4,30 @@
  */
 import { DELAY, PLAN, QUEUED, type Plan } from './api.ts'
 import type { Ownership } from './checker.ts'
-import type { Response } from './client.ts'
-import type { Slot } from './cluster.ts'
-import { end, jumpClock } from './faults.ts'
+import { jumpClock } from './faults.ts'
 import type { Feature } from './features.ts'
 import { LARGE_PACKET_BYTES } from './machine.ts'
 import { acquireSurely, nextExternal, release, renew } from './ownership.ts'
-import { documentedWaitMs, expectPrompt, PROMPT_MS } from './progress.ts'
+import { expectPrompt, PROMPT_MS } from './progress.ts'
 import { namedRead, plainRead } from './reads.ts'
 import { put, sendWrite, withHeaders, type WriteRequest } from './requests.ts'
-import {
-  allowedWorkMs,
-  bufferBytesOf,
-  drawLimits,
-  SCOPES,
-  WHOLE_BODY_TIMEOUTS,
-  type Scope,
-  type Version,
-} from './settings.ts'
+import { allowedWorkMs, bufferBytesOf, drawLimits, WHOLE_BODY_TIMEOUTS } from './settings.ts'
 import type { Simulation } from './simulation.ts'
+import {
+  becomeOwner,
+  otherScope,
+  readSurely,
+  reloadAll,
+  restart,
+  sendSurely,
+  setStage,
+  takeOver,
+  type Stage,
+} from './stage.ts'
 import { cutOff, loseResponses } from './store-faults.ts'
 import { FAULT } from './trace.ts'
 import { LARGE_PARTS, largeUpload, LIMITED_FROM, times, upload } from './uploads.ts'
 import { draftOf, endless, forged, result, toCurrent, websocket } from './worker.ts'
-
-interface Stage {
-  readonly simulation: Simulation
-  readonly own: Ownership
-  /** Where the owner writes. It has the slowest clock. */
-  readonly slot: Slot
-  /** Where the rival writes. It is another replica, if there is one. */
-  readonly other: Slot
-}
 
 /** Each with the features that it needs. */
 const ORDERS: readonly (readonly [(stage: Stage) => Promise<void>, ...Feature[]])[] = [
@@ -58,8 +50,6 @@ const ORDERS: readonly (readonly [(stage: Stage) => Promise<void>, ...Feature[]]
   [takeOverWholeBody, 'buffer'],
 ]
 
-const RETRY_MS = 250
-
 /** Long enough for a raise and its repetition. */
 const LOSS_MS = 300
 
@@ -67,18 +57,13 @@ const LOSS_MS = 300
 const TOO_MANY_PARTS = 16
 
 export async function playAimedOrders(simulation: Simulation): Promise<void> {
-  const { random, cluster, trace } = simulation
+  const { random, trace } = simulation
   simulation.isCalm = true
   for (const [order, ...needs] of ORDERS) {
     if (!needs.every((feature) => simulation.has(feature)) || random.chance(0.3)) continue
     for (const feature of needs) simulation.uses(feature)
     trace.note(FAULT, `the next order is ${order.name}`)
-    const isSlower = (one: Slot, other: Slot) => one.clock.rate < other.clock.rate
-    const first = random.pick(cluster.slots)
-    const slot = cluster.slots.reduce((found, one) => (isSlower(one, found) ? one : found), first)
-    const other = cluster.slots.find((one) => one !== slot) ?? slot
-    const own = await becomeOwner(simulation, cluster.version.currentScope, slot)
-    await order({ simulation, own, slot, other })
+    await order(await setStage(simulation))
   }
   simulation.isCalm = false
 }
@@ -125,11 +110,11 @@ async function takeOverEndless(stage: Stage): Promise<void> {
 /** The replica has just committed, so the rival's count begins as early as it can. */
 async function writeWhileCutOff(stage: Stage): Promise<void> {
   const { simulation, slot } = stage
-  const { machine, fixed } = simulation
+  const { machine } = simulation
   const [request] = failingWrites(stage)
-  cutOff(simulation, slot, fixed.sessionTtlMs + workMs(simulation, request) + 500)
+  cutOff(simulation, slot, slot.sessionTtlMs + workMs(simulation, request) + 500)
   const rival = takeOver(stage)
-  await machine.sleep(0.8 * fixed.sessionTtlMs)
+  await machine.sleep(0.8 * slot.sessionTtlMs)
   while ((await sendWrite(simulation, request, { slot })).result === 'unknown')
     await machine.sleep(50)
   if (simulation.uses('reads')) await expectRead(stage, 0)
@@ -288,78 +273,9 @@ async function takeOverWholeBody(stage: Stage): Promise<void> {
 
 // The steps
 
-const otherScope = (own: Ownership) => SCOPES.find((scope) => scope !== own.scope) as Scope
-
 async function expectRead({ simulation, own, slot }: Stage, delayMs: number): Promise<void> {
   const { name, status } = await plainRead(simulation, own, delayMs, { slot })
   simulation.trace.check(12, status === 200, `${name} has failed`, name)
-}
-
-/** Resolves when the new owner's first write is accepted. It may read or claim first. `extraMs`: see `insist`. */
-async function becomeOwner(
-  simulation: Simulation,
-  scope: Scope,
-  slot: Slot,
-  ttl = '2s',
-  extraMs = 0,
-): Promise<Ownership> {
-  const own = simulation.has('external')
-    ? nextExternal(simulation, scope)
-    : await acquireSurely(simulation, scope, ttl)
-  const first = simulation.pick(['write'], ['namedReads', 'claims'])
-  if (first !== 'write')
-    await readSurely(simulation, first === 'claims' ? 'claim' : 'read', own, slot, extraMs)
-  await sendSurely(simulation, put(own), slot, extraMs)
-  return own
-}
-
-function sendSurely(simulation: Simulation, request: WriteRequest, slot: Slot, extraMs = 0) {
-  const attempt = () => sendWrite(simulation, request, { slot })
-  return insist(simulation, attempt, ({ result }) => result === 'accepted', extraMs)
-}
-
-function readSurely(
-  simulation: Simulation,
-  kind: 'read' | 'claim',
-  own: Ownership,
-  slot: Slot,
-  extraMs = 0,
-) {
-  const attempt = () => namedRead(simulation, { kind, owned: [own] }, { slot })
-  return insist(simulation, attempt, ({ status }) => status === 200 || status === 204, extraMs)
-}
-
-/** Repeats a request until it gets through. `extraMs` is how long a whole body may add to the wait. */
-async function insist(
-  simulation: Simulation,
-  attempt: () => Promise<Response & { readonly name: string }>,
-  isThrough: (response: Response) => boolean,
-  extraMs: number,
-): Promise<void> {
-  const { machine, trace } = simulation
-  const deadline = machine.now + 2 * documentedWaitMs(simulation) + PROMPT_MS + extraMs
-  for (;;) {
-    const { name, ...response } = await attempt()
-    if (isThrough(response)) return
-    trace.check(6, machine.now < deadline, `${name} still does not get through`, name)
-    await machine.sleep(RETRY_MS)
-  }
-}
-
-async function takeOver({ simulation, own, other }: Stage, extraMs = 0): Promise<void> {
-  void release(simulation, own, { slot: other })
-  await release(simulation, await becomeOwner(simulation, own.scope, other, '2s', extraMs))
-}
-
-async function restart({ simulation, slot }: Stage, how: 'kill' | 'stop'): Promise<void> {
-  await end(simulation, slot, how)
-  await simulation.cluster.start(slot)
-}
-
-function reloadAll({ cluster, trace }: Simulation, change: Partial<Version>): void {
-  cluster.edit(change)
-  trace.note(FAULT, `version ${cluster.version.number} has ${JSON.stringify(change)}`)
-  for (const slot of cluster.slots) cluster.reload(slot)
 }
 
 /** Resolves at the reload, before the API has responded. */
@@ -381,7 +297,7 @@ function unsettled(simulation: Simulation, own: Ownership): WriteRequest {
     return { ...withHeaders(request, { Authorization: 'NTLM x' }), pool: new Map() }
   }
   if (simulation.uses('websocket', 0.3)) return websocket(simulation, own)
-  const plan = simulation.random.pick<Plan>(['open', 'grpc', 'ambiguous', 'reset', 'silent'])
+  const plan = simulation.random.pick<Plan>(['open', 'grpc', 'ambiguous', 'reset', 'late'])
   return withHeaders(put(own), { [PLAN]: plan })
 }
 

@@ -7,7 +7,14 @@ import type { Duplex } from 'node:stream'
 import { describe, type Read, type Write } from './checker.ts'
 import type { Outcome } from './least-wait.ts'
 import { MAX_LATENCY_MS } from './machine.ts'
-import { allowedWorkMs, API_PORT, openStatusesOf, type Version } from './settings.ts'
+import {
+  allowedWorkMs,
+  API_PORT,
+  openStatusesOf,
+  OVERDUE_TIMEOUTS,
+  type Limits,
+  type Version,
+} from './settings.ts'
 import type { Simulation } from './simulation.ts'
 import { checkUpload, ENDS_AT, LARGE_PARTS } from './uploads.ts'
 
@@ -27,10 +34,16 @@ export const PLAN = 'x-plan'
 /** The header that says how long the API waits before it responds, in ms. */
 export const DELAY = 'x-delay'
 
-/** `open` is a status after which the API may work on. Only the proxy ends an `endless` response or WebSocket. */
-export type Plan = (typeof UNUSUAL)[number] | 'final' | 'early' | 'endless'
+/** The header that chooses the status of the plan `open`. The API then takes all the time that it may. */
+export const STATUS = 'x-status'
 
-const UNUSUAL = ['open', 'open', 'open', 'grpc', 'ambiguous', 'stream', 'reset', 'silent'] as const
+/**
+ * `open` is a status after which the API may work on. A `late` write gets its response after `responseTimeout`, and a
+ * `silent` one never. Only the proxy ends an `endless` response or WebSocket.
+ */
+export type Plan = (typeof UNUSUAL)[number] | 'final' | 'early' | 'endless' | 'silent'
+
+const UNUSUAL = ['open', 'open', 'open', 'grpc', 'ambiguous', 'stream', 'reset', 'late'] as const
 
 /** Each is complete only for a careless parser. The API sends it, closes, and works on. */
 const AMBIGUOUS: [string, ...string[]] = [
@@ -104,10 +117,11 @@ function beginRead(simulation: Simulation, req: IncomingMessage, read: Read): vo
 
 /** Reports the beginning of a write. Returns what the API may do with it. */
 function begin(simulation: Simulation, req: IncomingMessage) {
-  const { machine, random, trace, checker } = simulation
+  const { machine, trace, checker } = simulation
   const write = checker.writes.get(String(req.headers['x-request-id'])) as Write
   const version = versionOf(simulation, req)
   const { name, routes } = write
+  if (write.kind === 'undecided') checker.adoption.began(write, version, machine.now)
   const owned = write.owned.filter(
     ({ scope }) => !routes.includes('current') || scope === version.currentScope,
   )
@@ -115,28 +129,44 @@ function begin(simulation: Simulation, req: IncomingMessage) {
   checker.began(write, owned)
   return {
     name,
-    exchange: checker.leastWait.began(write, owned, version.limits),
+    limits: version.limits,
+    exchange: checker.leastWait.began(write, write.kind === 'fenced' ? owned : [], version.limits),
     openStatuses: openStatusesOf(version.limits, routes),
-    /** Resolves when the API has applied what it has just received. */
-    async apply(what: string, isQueued = false): Promise<void> {
+    /** Resolves when the API has applied what it has just received. It responds `respondsInMs` from now at the latest. */
+    async apply(what: string, respondsInMs?: number): Promise<void> {
       const applied = checker.received(write, owned)
-      const allowedMs = allowedWorkMs(version.limits, routes, isQueued) - 2 * MAX_LATENCY_MS
-      const calmShare = QUEUED in req.headers ? 1 : 0
-      const share = simulation.isCalm ? calmShare : random.pick([0.01, 0.01, 0.5, 1])
-      await machine.sleep(allowedMs * share * (0.5 + random.fraction() / 2))
+      const allowedMs = allowedWorkMs(version.limits, routes, respondsInMs) - 2 * MAX_LATENCY_MS
+      const takesAll = QUEUED in req.headers || STATUS in req.headers
+      const share = takesAll ? 1 : drawShare(simulation)
+      await machine.sleep(Math.max(0, allowedMs) * share)
       trace.note(name, `the API has applied ${what}`)
       applied()
     },
   }
 }
 
+/** How much of the time that it may take the API takes. */
+function drawShare({ isCalm, random }: Simulation): number {
+  if (isCalm) return 0
+  return random.chance(0.1) ? 1 : random.pick([0.01, 0.01, 0.5, 1]) * (0.5 + random.fraction() / 2)
+}
+
+/** How long after the end of a request the API responds, or closes the connection. */
+function drawDelayMs(simulation: Simulation, plan: Plan, { responseTimeoutMs }: Limits): number {
+  const { random } = simulation
+  if (plan === 'open') return drawShare(simulation) * (responseTimeoutMs - 2 * MAX_LATENCY_MS)
+  if (plan !== 'late') return 0
+  const most = simulation.uses('overdue') ? random.pick([3, OVERDUE_TIMEOUTS, 20]) : 1.3
+  return responseTimeoutMs * (1 + random.fraction() * (most - 1))
+}
+
 function respond(simulation: Simulation, req: IncomingMessage, res: ServerResponse): void {
   const { machine, random, trace } = simulation
-  const { name, exchange, openStatuses, apply } = begin(simulation, req)
+  const { name, limits, exchange, openStatuses, apply } = begin(simulation, req)
   const isUpload = ENDS_AT in req.headers
   if (isUpload) {
     const hasEndedIt = () => res.writableEnded || dropped.has(req.socket)
-    checkUpload(simulation, req, versionOf(simulation, req).limits, hasEndedIt)
+    checkUpload(simulation, req, limits, hasEndedIt)
   }
   const other = isUpload && random.chance(0.4) ? 'early' : random.pick(UNUSUAL)
   const drawn = simulation.isCalm || random.chance(0.6) ? 'final' : other
@@ -146,8 +176,14 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
   // Only a 401 with a challenge promises that nothing is applied, and only if `settleAfter` does not list it.
   const isUnapplied = plan === 'early' && refusal === 'challenge' && !openStatuses.includes(401)
   // No list of statuses has 204, so it is always final.
-  const status = plan === 'open' ? random.pick([502, ...openStatuses, ...openStatuses]) : 204
-  const isOpen = plan === 'open' && openStatuses.includes(status)
+  const mayBeOpen = plan === 'open' || (plan === 'late' && !simulation.isCalm && random.chance(0.5))
+  const drawnStatus = mayBeOpen ? random.pick([500, 202, ...openStatuses]) : 204
+  const status = QUEUED in req.headers ? 202 : Number(req.headers[STATUS] ?? drawnStatus)
+  const isOpen = openStatuses.includes(status)
+  const delayMs = Number(req.headers[DELAY] ?? drawDelayMs(simulation, plan, limits))
+  // After any other response, the API may use all of `responseTimeout`. `LeastWait` judges the time beyond that.
+  const respondsInMs =
+    isOpen && status < 400 ? Math.min(delayMs, limits.responseTimeoutMs) : undefined
   const effects: Promise<void>[] = []
   const end = (code: number, outcome?: Outcome) => {
     if (!res.headersSent) res.statusCode = code
@@ -155,8 +191,7 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
     trace.note(name, `the API responds ${res.statusCode}`)
     res.end()
   }
-  const isQueued = isOpen && status < 400
-  res.on('close', () => exchange.end())
+  res.on('close', () => (dropped.has(req.socket) ? exchange.end() : exchange.hungUp()))
   req.on('data', () => {
     exchange.receive()
     if (!isUpload) return
@@ -166,12 +201,11 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
       if (refusal === 'challenge') res.setHeader('WWW-Authenticate', 'Basic')
       end(refusal === '413' ? 413 : 401, refusal === 'challenge' ? 401 : 'unknown')
     }
-    if (!isUnapplied || !res.writableEnded) effects.push(apply('a part of its body', isQueued))
+    if (!isUnapplied || !res.writableEnded) effects.push(apply('a part of its body', respondsInMs))
   })
   const finish = () => {
-    if (QUEUED in req.headers) end(202)
-    else if (isOpen) end(status)
-    else if (plan === 'grpc' && openStatuses.includes(504)) {
+    if (isOpen) end(status)
+    else if (plan === 'grpc') {
       const grpcStatus = { 'grpc-status': random.pick([4, 14]) }
       if (random.chance(0.5)) res.writeHead(200, grpcStatus)
       else res.writeHead(200).addTrailers(grpcStatus)
@@ -179,8 +213,10 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
     } else if (plan === 'ambiguous') {
       exchange.end()
       req.socket.end(`HTTP/1.1 200 OK\n${random.pick(AMBIGUOUS)}`)
-    } else if (plan === 'reset') req.socket.resetAndDestroy()
-    else if (plan === 'endless') stream(req, res)
+    } else if (plan === 'reset') {
+      exchange.end()
+      req.socket.resetAndDestroy()
+    } else if (plan === 'endless') stream(req, res)
     else if (plan !== 'silent') {
       if (plan === 'stream') res.writeHead(201).write('working')
       void Promise.all(effects).then(() => end(status))
@@ -188,8 +224,9 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
   }
   req.on('end', () => {
     if (res.writableEnded) return
-    effects.push(apply('it', isQueued || QUEUED in req.headers))
-    if (DELAY in req.headers) machine.after(Number(req.headers[DELAY]), finish)
+    effects.push(apply('it', respondsInMs))
+    if (plan !== 'stream' && plan !== 'endless') exchange.fallSilent()
+    if (delayMs > 0) machine.after(delayMs, finish)
     else finish()
   })
   exchange.receive()

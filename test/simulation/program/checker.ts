@@ -6,7 +6,9 @@
  */
 import { formatToken, type Token } from '../../../src/base/token.ts'
 import { NEVER_FORWARDED } from '../rules.ts'
+import { Adoption } from './adoption.ts'
 import type { Response } from './client.ts'
+import { Disruptions } from './disruptions.ts'
 import { LeastWait } from './least-wait.ts'
 import type { RouteName, Scope } from './settings.ts'
 import type { Rule, Trace } from './trace.ts'
@@ -35,8 +37,11 @@ export interface Write {
   /** The routes of its target and its Destination. */
   readonly routes: readonly RouteName[]
   readonly owned: readonly Ownership[]
-  /** `invalid`: it is for an enforced route, but lacks a valid token or an unambiguous target. */
-  readonly kind: 'fenced' | 'unfenced' | 'invalid'
+  /**
+   * `invalid`: it is for an enforced route, but lacks a valid token or an unambiguous target. `undecided`: its route
+   * may observe or enforce, which shows only when it reaches the API.
+   */
+  kind: 'fenced' | 'unfenced' | 'invalid' | 'undecided'
   /** The length of an upload. */
   readonly bytes?: number | undefined
   /** Whether it has a header that makes its body stream. */
@@ -90,15 +95,14 @@ interface Effect {
 /** The time in which a replica notices that a client has left, and stores that its token is unspent. */
 const GIVE_BACK_MS = 2_000
 
-/** The time in which a replica recovers from an outage or a pause. */
-const RECOVERY_MS = 4_000
-
 export class Checker {
   readonly writes = new Map<string, Write>()
   readonly reads = new Map<string, Read>()
   /** In the order of their grants. */
   readonly leases: Ownership[] = []
   readonly leastWait: LeastWait
+  readonly disruptions: Disruptions
+  readonly adoption: Adoption
   readonly #trace: Trace
   readonly #now: () => number
   /** Those that the API has received, and not applied yet. */
@@ -108,17 +112,17 @@ export class Checker {
   /** By scope: the newest write that has begun, read or claim that has passed, or lease that was granted. */
   readonly #newest = new Map<Scope, Takeover>()
   readonly #highestApplied = new Map<Scope, Token>()
-  /** When replicas were killed, paused or without their store. */
-  readonly #disruptions: { readonly from: number; readonly to: number }[] = []
   /** Until when an operator may have ended leases. */
   readonly #revocations: { to: number }[] = []
   /** The first token of the generation, once the store was resumed. */
   #floor: Token | undefined
 
-  constructor(trace: Trace, now: () => number) {
+  constructor(trace: Trace, now: () => number, isShared: boolean) {
     this.#trace = trace
     this.#now = now
-    this.leastWait = new LeastWait(trace, now, (from, to) => this.wasDisrupted(from, to))
+    this.disruptions = new Disruptions(now)
+    this.leastWait = new LeastWait(trace, now, this.disruptions)
+    this.adoption = new Adoption(trace, this.leastWait, isShared ? this.disruptions : undefined)
   }
 
   // What the API sees
@@ -214,7 +218,7 @@ export class Checker {
       name,
       older?.write.name ?? name,
     )
-    this.leastWait.check(rules.unsettled, name, (_, owned) =>
+    this.leastWait.check(rules.unsettled, name, ({ owned }) =>
       owned.some((one) => one.scope === scope && one.token < token),
     )
   }
@@ -226,9 +230,9 @@ export class Checker {
   }
 
   #checkNames({ name }: Write, [own]: readonly Ownership[]): void {
-    const hasOtherName = ({ routes }: Write, owned: readonly Ownership[]) =>
-      routes.includes('current') && owned[0]?.scope !== own?.scope
-    const other = [...this.#effects].find(({ write, owned }) => hasOtherName(write, owned))
+    const hasOtherName = ({ write, owned }: Effect) =>
+      write.routes.includes('current') && owned[0]?.scope !== own?.scope
+    const other = [...this.#effects].find(hasOtherName)
     const message = `${name} began in ${own?.scope} before the API had applied ${other?.write.name}, in the other scope`
     this.#trace.check(11, other === undefined, message, name, other?.write.name ?? name)
     this.leastWait.check(16, name, hasOtherName)
@@ -332,14 +336,6 @@ export class Checker {
 
   // What the faults excuse
 
-  disrupted(ms: number): void {
-    this.#disruptions.push({ from: this.#now(), to: this.#now() + ms + RECOVERY_MS })
-  }
-
-  wasDisrupted(from: number, to: number): boolean {
-    return this.#disruptions.some((one) => one.to > from && one.from < to)
-  }
-
   /** Leases that are asked for until the returned function is called may end early. */
   revoking(): () => void {
     const revocation = { to: Infinity }
@@ -352,12 +348,20 @@ export class Checker {
     this.#floor = floor
   }
 
+  /** A resource has moved to another scope, and a history shows that. The old scope's mark must go with it. */
+  renamed(from: Scope, to: Scope): void {
+    const newest = this.#newest.get(from)
+    if (newest === undefined || newest.token <= (this.#newest.get(to)?.token ?? 0n)) return
+    this.issued(to, newest.token)
+    this.#newest.set(to, { ...newest, rule: 26 })
+  }
+
   /** `reset` has lowered a mark. */
   lowered(scope: Scope, token: Token): void {
     const open = [...this.#effects].find(({ owned }) => owned.some((one) => one.scope === scope))
     const message = `reset lowered the mark of ${scope} before the API had applied ${open?.write.name}`
     this.#trace.check(2, open === undefined, message, open?.write.name ?? '')
-    this.leastWait.check(16, 'reset', (_, owned) => owned.some((one) => one.scope === scope))
+    this.leastWait.check(16, 'reset', ({ owned }) => owned.some((one) => one.scope === scope))
     this.#newest.set(scope, { token, name: 'reset', rule: 5 })
     this.#highestApplied.delete(scope)
   }
@@ -375,7 +379,7 @@ export class Checker {
         if (theirs.result === 'repeated') return false
         if (theirs.result === 'unknown' || theirs.result === 'superseded') return true
         if (theirs.at + (theirs.status === 0 ? GIVE_BACK_MS : 0) > sentAt) return true
-        return this.wasDisrupted(from, response.at)
+        return this.disruptions.overlap(from, response.at)
       }
       const message = `${name} was refused as repeated, but no write with its token was forwarded`
       this.#trace.check(

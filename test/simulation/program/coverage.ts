@@ -1,4 +1,5 @@
-/** Counts how often each rule and each pair of features was exercised. */
+/** Counts how often each rule, each case and each pair of features was exercised. */
+import { CASE_NAMES, type CaseName } from './cases/cases.ts'
 import { areCompatible, FEATURES, type Feature } from './features.ts'
 import type { History } from './history.ts'
 import { RULES, type Rule } from './trace.ts'
@@ -15,21 +16,24 @@ export class Coverage {
   histories = 0
   writes = 0
   readonly #checks = new Map<Rule, number>()
+  readonly #cases = new Map<CaseName, number>()
   /** The number of histories, by `ONE+OTHER` in both orders. */
   readonly #pairs = new Map<string, number>()
 
-  add({ features, checks, writes }: History): void {
+  add({ features, cases, checks, writes }: History): void {
     this.histories++
     this.writes += writes
     for (const [rule, count] of checks) increase(this.#checks, rule, count)
+    for (const name of cases) increase(this.#cases, name, 1)
     for (const one of features)
       for (const other of features) increase(this.#pairs, `${one}+${other}`, 1)
   }
 
-  /** The rules that were never checked, and the possible pairs that never occurred. */
+  /** The rules that were never checked, and the cases and possible pairs that never occurred. */
   get gaps(): string[] {
     return [
       ...ALL_RULES.filter((rule) => !this.#checks.has(rule)).map((rule) => `rule ${rule}`),
+      ...CASE_NAMES.filter((name) => !this.#cases.has(name)),
       ...PAIRS.filter((pair) => this.#count(...pair) === 0).map((pair) => pair.join(' with ')),
     ]
   }
@@ -39,6 +43,9 @@ export class Coverage {
       const checks = String(this.#checks.get(rule) ?? 0)
       return `${checks.padStart(10)}  ${String(rule).padStart(2)}. ${RULES[rule]}`
     })
+    const cases = CASE_NAMES.map(
+      (name) => `${String(this.#cases.get(name) ?? 0).padStart(10)}  ${name}`,
+    )
     const width = String(this.histories).length + 1
     const row = (label: string, cells: readonly (string | number)[]) =>
       label.padEnd(18) + cells.map((cell) => String(cell).padStart(Math.max(3, width))).join('')
@@ -53,6 +60,9 @@ export class Coverage {
     return [
       'Checks of each rule:',
       ...rules,
+      '',
+      'Plays of each case:',
+      ...cases,
       '',
       'Histories with each pair of features ("-" is impossible):',
       ...pairs,

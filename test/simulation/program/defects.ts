@@ -12,11 +12,12 @@ import { createForwarder } from '../../../src/core/proxy/upstream/http1/forward.
 import { ExchangeTimeouts } from '../../../src/core/proxy/upstream/http1/timeouts.ts'
 import { ReadAhead, Upload } from '../../../src/core/proxy/upstream/upload.ts'
 import type { Builders } from '../../../src/server/builders.ts'
-import { formatSessionInfo, type SessionInfo } from '../../../src/core/store/metadata.ts'
+import type { History } from '../../../src/diagnostics/history/history.ts'
 import type { Store } from '../../../src/core/store/store.ts'
 import { withCalls } from '../../support/store.ts'
 import * as stores from '../torture/broken/stores.ts'
 import { BROKEN, withFacts } from '../torture/broken/variants.ts'
+import { withSessionInfo } from './cases/defects.ts'
 import type { Feature } from './features.ts'
 import type { Rule } from './trace.ts'
 
@@ -24,6 +25,8 @@ export interface Defect {
   readonly builders?: Partial<Builders>
   /** Wraps the store of each replica. */
   readonly store?: (store: Store) => Store
+  /** Wraps the history of each replica. */
+  readonly history?: (history: History) => History
   /** SQL that undoes a part of SQLite's resume. */
   readonly afterResume?: string
   /** Only the history of `pruning.ts` can find it. */
@@ -69,17 +72,10 @@ class RecordingLastSettle extends Barrier {
 }
 
 /** Others count from the session's own expiry, which is safe only while all clocks have the same rate. */
-function withoutDriftMargin(store: Store): Store {
-  const shorten = (text: string | undefined) => {
-    if (text === undefined) return undefined
-    const info = JSON.parse(text) as SessionInfo
-    return formatSessionInfo({ ...info, silenceMs: info.silenceMs - info.sessionTtlMs / 10 })
-  }
-  return withCalls(store, {
-    commit: (commit) =>
-      store.commit({ ...commit, opens: shorten(commit.opens), metadata: shorten(commit.metadata) }),
-  })
-}
+const withoutDriftMargin = withSessionInfo((info) => ({
+  ...info,
+  silenceMs: info.silenceMs - info.sessionTtlMs / 10,
+}))
 
 function forgettingNewTtl(store: Store): Store {
   return withCalls(store, { commit: (commit) => store.commit({ ...commit, leasePuts: [] }) })

@@ -9,7 +9,7 @@ import { call, type Call, type Response } from './client.ts'
 import { Cluster, type Slot } from './cluster.ts'
 import { Machine, MAX_LATENCY_MS } from './machine.ts'
 import { json } from './ownership.ts'
-import { API_PORT, dataFolderOf, drawFixed, drawLimits, portOf } from './settings.ts'
+import { API_PORT, dataFolderOf, drawFixed, drawLimits, firstVersion, portOf } from './settings.ts'
 import { Trace } from './trace.ts'
 
 /** Smaller values of the settings that shorten a wait. */
@@ -63,17 +63,10 @@ export class Deployment {
     const random = new Random(seed)
     const machine = (this.machine = new Machine(random))
     this.trace = new Trace(() => machine.now)
-    this.#setup = { ...(setup.isShared === true && { settle: 30 }), ...setup }
+    this.#setup = setup
     const features = new Set([setup.isShared === true ? 'shared' : 'single'] as const)
     const fixed = { ...drawFixed(random, features), replicas: setup.isShared === true ? 3 : 1 }
-    const limits = drawLimits(random, features)
-    const version = {
-      number: 0,
-      limits,
-      currentScope: SCOPE,
-      declaresNotes: false,
-      extraRoute: undefined,
-    } as const
+    const version = firstVersion(drawLimits(random, features))
     this.cluster = new Cluster(machine, this.trace, fixed, version, {})
     this.cluster.settingsOf = (replica) => this.#settingsOf(replica)
   }
@@ -196,7 +189,7 @@ export class Deployment {
       res.writeHead(401, { 'WWW-Authenticate': 'Basic' }).end()
       return
     }
-    this.#received(req, status === 202)
+    this.#received(req, status === 202 ? afterMs : undefined)
     if (does === 'respond early') res.writeHead(413).end()
     req.on('end', () => {
       this.machine.after(afterMs, () => {
@@ -219,14 +212,16 @@ export class Deployment {
     socket.on('error', () => undefined).on('end', () => socket.end())
     socket.on('data', (frame: Buffer) => {
       if (frame[0] === CLOSE_FRAME) socket.end()
-      else this.#received(req, false)
+      else this.#received(req)
     })
     socket.write('HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n')
   }
 
-  #received(req: IncomingMessage, isQueued: boolean): void {
+  /** `queuedInMs` is when the API responds 202. */
+  #received(req: IncomingMessage, queuedInMs?: number): void {
     const { settle, responseTimeout = 60 } = this.#setup
-    const ms = 1_000 * (settle ?? (isQueued ? 5 : responseTimeout))
+    const timeoutMs = 1_000 * responseTimeout
+    const ms = settle === undefined ? timeoutMs : (queuedInMs ?? timeoutMs) + 1_000 * settle
     this.#unfinished.set(req, this.machine.now + ms - 2 * MAX_LATENCY_MS)
   }
 

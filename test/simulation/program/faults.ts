@@ -20,6 +20,7 @@ const FAULTS = [
   'retime',
   'rename',
   'addRoute',
+  'enforce',
 ] as const
 
 type Fault = (typeof FAULTS)[number]
@@ -30,6 +31,8 @@ const BURSTS: readonly [Fault[], ...Fault[][]] = [
   ['outage', 'retime', 'kill'],
   ['outage', 'rename'],
   ['rename', 'kill'],
+  ['enforce', 'kill'],
+  ['outage', 'enforce'],
 ]
 
 /** Several faults for one replica, which come within a short time. */
@@ -87,7 +90,7 @@ async function inflict(
       return startWithFaults(simulation, slot)
     case 'pause':
       trace.note(FAULT, `replica ${slot.index} is paused for ${Math.round(ms)} ms`)
-      checker.disrupted(ms)
+      checker.disruptions.add(slot.index, ms)
       checker.leastWait.paused(slot.index, ms)
       return machine.pause(slot.process, ms)
     case 'outage':
@@ -118,13 +121,16 @@ async function inflict(
       return reloadAll(simulation, slot, {
         extraRoute: extraRoute === undefined ? random.pick(['declare', 'scope']) : undefined,
       })
+    case 'enforce':
+      if (!cluster.version.isAdopted) await reloadAll(simulation, slot, { isAdopted: true })
   }
 }
 
 export async function end({ cluster, checker }: Simulation, slot: Slot, how: 'kill' | 'stop') {
-  if (how === 'kill') cluster.kill(slot)
-  else if (await cluster.stop(slot)) return
-  checker.disrupted(0)
+  if (how === 'kill') {
+    cluster.kill(slot)
+    checker.disruptions.add(slot.index, 0)
+  } else if (!(await cluster.stop(slot))) checker.disruptions.stoppedUncleanly()
 }
 
 export function jumpClock({ random, trace }: Simulation, slot: Slot): void {
@@ -143,14 +149,18 @@ export function drawClockRates({ random, cluster, trace }: Simulation): void {
   }
 }
 
+export function edit({ cluster, trace }: Simulation, change: Partial<Version>): void {
+  cluster.edit(change)
+  trace.note(FAULT, `version ${cluster.version.number} has ${JSON.stringify(change)}`)
+}
+
 async function reloadAll(
   simulation: Simulation,
   first: Slot,
   change: Partial<Version>,
 ): Promise<void> {
-  const { cluster, trace } = simulation
-  cluster.edit(change)
-  trace.note(FAULT, `version ${cluster.version.number} has ${JSON.stringify(change)}`)
+  const { cluster } = simulation
+  edit(simulation, change)
   const reloads = cluster.slots.map(async (slot) => {
     if (slot !== first) await simulation.sleepUpTo(10, 300, 2_000)
     cluster.reload(slot)

@@ -77,6 +77,12 @@ export const FEATURES = [
   'mustStream',
   // The API takes large bodies slowly.
   'slowApi',
+  // The API takes up to ten times `responseTimeout` for some writes, or never responds.
+  'overdue',
+  // The route `adopted` observes, until a reload or a restart makes it enforce.
+  'enforce',
+  // Each start of a replica draws its own `sessionTtl`.
+  'sessionTtls',
 ] as const
 
 export type Feature = (typeof FEATURES)[number]
@@ -89,7 +95,7 @@ const ALTERNATIVES: readonly (readonly [Feature, Feature])[] = [
 
 const NEEDS: Readonly<Partial<Record<Feature, Feature>>> = {
   sqlite: 'single',
-  autoSettle: 'single',
+  sessionTtls: 'shared',
   prune: 'leases',
   retrySecret: 'leases',
   forged: 'leases',
@@ -110,7 +116,7 @@ const NEEDS: Readonly<Partial<Record<Feature, Feature>>> = {
 }
 
 /** These take much time, or hide other faults. */
-const RARE: readonly Feature[] = ['flood', 'reset', 'resume', 'longCall']
+const RARE: readonly Feature[] = ['flood', 'reset', 'resume', 'longCall', 'overdue']
 
 export function drawFeatures(random: Random): ReadonlySet<Feature> {
   const drawn = new Set<Feature>([

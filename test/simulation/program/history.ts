@@ -1,5 +1,6 @@
 /** Runs the history of one seed. */
 import { playAimedOrders } from './aimed.ts'
+import { playCases, type CaseName } from './cases/cases.ts'
 import { drawClockRates, inflictFaults } from './faults.ts'
 import { drawFeatures, type Feature } from './features.ts'
 import { Histories } from './findings/histories.ts'
@@ -17,6 +18,7 @@ import { work } from './worker.ts'
 export interface History {
   readonly violation: Violation | undefined
   readonly features: ReadonlySet<Feature>
+  readonly cases: readonly CaseName[]
   readonly checks: ReadonlyMap<Rule, number>
   readonly writes: number
   readonly digest: string
@@ -39,38 +41,45 @@ const FAULTS_MS = 15_000
 /** A history that lasts longer is stuck. */
 const MAX_MS = 1_000_000
 
-/** Of the seeds with external tokens, one in this many has a second history, which prunes. */
-const PRUNING_EVERY = 2
-
+/** An odd seed has a second history with one case. With external tokens, an even seed has one that prunes. */
 export async function runHistory(seed: number, options: Options): Promise<History> {
-  const { aimedOnly, isUnaimed, defect } = options
+  const { aimedOnly, isUnaimed, defect, cases } = options
   const isExternal = drawFeatures(createRandom(seed)).has('external')
-  if (defect?.isInPruning === true) {
-    const simulation = new Simulation(seed, options)
-    return isExternal ? runPruning(simulation) : run(simulation, start)
-  }
+  const runCases = () =>
+    runWithHistories(new Simulation(seed, options), (simulation) => playCases(simulation, cases))
+  const runPruning = () => runWithHistories(new Simulation(seed, options), playPruning)
+  if (cases !== undefined) return runCases()
+  if (defect?.isInPruning === true)
+    return isExternal ? runPruning() : run(new Simulation(seed, options), start)
   const first = await run(new Simulation(seed, options), async (simulation) => {
     await start(simulation)
     if (isUnaimed !== true) await playAimedOrders(simulation)
     if (aimedOnly !== true) await play(simulation)
   })
-  const prunes =
-    isExternal && seed % PRUNING_EVERY === 0 && aimedOnly !== true && defect === undefined
-  if (!prunes || first.violation !== undefined) return first
-  const { violation, writes, digest } = await runPruning(new Simulation(seed, options))
-  return { ...first, violation, writes: first.writes + writes, digest: first.digest + digest }
+  if (aimedOnly === true || defect !== undefined || first.violation !== undefined) return first
+  const isOdd = seed % 2 === 1
+  if (!isOdd && !isExternal) return first
+  const second = await (isOdd ? runCases() : runPruning())
+  const checks = new Map(first.checks)
+  for (const [rule, count] of second.checks) checks.set(rule, count + (checks.get(rule) ?? 0))
+  const [writes, digest] = [first.writes + second.writes, first.digest + second.digest]
+  return { ...second, features: first.features, checks, writes, digest }
 }
 
-async function runPruning(simulation: Simulation): Promise<History> {
+/** Each replica has a real `history.db`. */
+async function runWithHistories(simulation: Simulation, script: typeof play): Promise<History> {
   const histories = new Histories(simulation.machine, {})
-  simulation.cluster.openHistory = (settings) => histories.open(settings)
-  const history = await run(simulation, () => start(simulation).then(() => playPruning(simulation)))
+  simulation.cluster.openHistory = (settings) => {
+    const opened = histories.open(settings)
+    return simulation.defect.history?.(opened) ?? opened
+  }
+  const history = await run(simulation, () => start(simulation).then(() => script(simulation)))
   histories.remove()
   return history
 }
 
 async function run(simulation: Simulation, script: typeof play): Promise<History> {
-  const { machine, trace, checker, exercised } = simulation
+  const { machine, trace, checker, exercised, played } = simulation
   let isOver = false
   const main = () => {
     machine.after(MAX_MS, () => trace.check(6, false, 'the history does not end'))
@@ -85,7 +94,14 @@ async function run(simulation: Simulation, script: typeof play): Promise<History
   trace.check(13, true, '')
   trace.check(17, true, '')
   const { violation, checks, digest } = trace
-  return { violation, features: exercised, checks, writes: checker.writes.size, digest }
+  return {
+    violation,
+    features: exercised,
+    cases: played,
+    checks,
+    writes: checker.writes.size,
+    digest,
+  }
 }
 
 async function start(simulation: Simulation): Promise<void> {

@@ -6,8 +6,9 @@
  * the earliest time at which the manual lets a newer owner begin.
  */
 import type { Ownership, Write } from './checker.ts'
+import type { Disruptions } from './disruptions.ts'
 import { MAX_LATENCY_MS } from './machine.ts'
-import { openStatusesOf, settledAt, type Limits } from './settings.ts'
+import { openStatusesOf, OVERDUE_TIMEOUTS, settledAt, type Limits } from './settings.ts'
 import type { Rule, Trace } from './trace.ts'
 
 /** The status that `settleAfter` is asked about, or `unknown` if the write settles whatever that says. */
@@ -17,17 +18,22 @@ export type Outcome = number | 'unknown'
 export interface ExchangeEvents {
   /** It has received something that it may apply. */
   receive(): void
-  /** It has responded, or the connection is over. Only the first call counts. */
+  /** It has the whole request, and sends nothing until it calls `end`. */
+  fallSilent(): void
+  /** It has responded, or has closed the connection. Only the first call of `end` or `hungUp` counts. */
   end(outcome?: Outcome): void
+  /** The proxy has closed the connection. */
+  hungUp(): void
 }
 
-interface Exchange {
+export interface Exchange {
   readonly write: Write
   readonly owned: readonly Ownership[]
   readonly limits: Limits
   readonly beganAt: number
   lastBytesAt?: number
-  end?: { readonly at: number; readonly outcome: Outcome }
+  isSilent?: true
+  end?: { readonly at: number; readonly outcome: Outcome; readonly isByApi: boolean }
 }
 
 /** The API learns of an abort one packet later, and the timer that ends a session is rounded up. */
@@ -39,28 +45,28 @@ const STORED_MS = 2_000
 export class LeastWait {
   readonly #trace: Trace
   readonly #now: () => number
-  readonly #wasDisrupted: (from: number, to: number) => boolean
+  readonly #disruptions: Disruptions
   readonly #exchanges: Exchange[] = []
   readonly #reloads: { replica: number; at: number; limits: Limits }[] = []
   readonly #pauses: { replica: number; from: number; to: number }[] = []
 
-  constructor(
-    trace: Trace,
-    now: () => number,
-    wasDisrupted: (from: number, to: number) => boolean,
-  ) {
+  constructor(trace: Trace, now: () => number, disruptions: Disruptions) {
     this.#trace = trace
     this.#now = now
-    this.#wasDisrupted = wasDisrupted
+    this.#disruptions = disruptions
   }
 
   /** `owned` are the tokens that count for the write, and `limits` those under which it began. */
   began(write: Write, owned: readonly Ownership[], limits: Limits): ExchangeEvents {
     const exchange: Exchange = { write, owned, limits, beganAt: this.#now() }
-    if (write.kind === 'fenced') this.#exchanges.push(exchange)
+    if (write.kind === 'fenced' || write.routes.includes('adopted')) this.#exchanges.push(exchange)
+    const end = (outcome: Outcome, isByApi: boolean) =>
+      void (exchange.end ??= { at: this.#now(), outcome, isByApi })
     return {
       receive: () => void (exchange.lastBytesAt = this.#now()),
-      end: (outcome = 'unknown') => void (exchange.end ??= { at: this.#now(), outcome }),
+      fallSilent: () => void (exchange.isSilent = true),
+      end: (outcome = 'unknown') => end(outcome, true),
+      hungUp: () => end('unknown', false),
     }
   }
 
@@ -73,18 +79,44 @@ export class LeastWait {
   }
 
   /** `name` begins now, and had to wait for the writes that `isOlder` selects. */
-  check(
-    rule: Rule,
-    name: string,
-    isOlder: (write: Write, owned: readonly Ownership[]) => boolean,
-  ): void {
-    for (const exchange of this.#exchanges) {
-      const { write, owned } = exchange
-      if (!isOlder(write, owned)) continue
-      const earlyMs = this.#settledAt(exchange) - this.#now()
-      const message = `${name} began ${Math.round(earlyMs)} ms before ${write.name} had settled`
-      this.#trace.check(rule, earlyMs <= TOLERANCE_MS, message, name, write.name)
+  check(rule: Rule, name: string, isOlder: (exchange: Exchange) => boolean): void {
+    for (const exchange of this.#exchanges.filter(isOlder)) {
+      const older = exchange.write.name
+      const expect = (broken: Rule, until: number, what: string) => {
+        const earlyMs = until - this.#now()
+        const message = `${name} began ${Math.round(earlyMs)} ms before ${what}`
+        this.#trace.check(broken, earlyMs <= TOLERANCE_MS, message, name, older)
+      }
+      const limit = this.#overdueLimitOf(exchange)
+      if (limit !== undefined) expect(24, limit, `the limit of ${older}`)
+      expect(rule, this.#settledAt(exchange), `${older} had settled`)
     }
+  }
+
+  /** The writes whose connections are open, and to which the API has not responded. */
+  get unanswered(): Write[] {
+    return this.#exchanges.flatMap(({ write, end }) => (end === undefined ? write : []))
+  }
+
+  /** The longest limit of the writes that a replica may treat as overdue, and that the API has not ended. */
+  get longestOverdueMs(): number {
+    const limitsMs = this.#exchanges.map(({ write, limits, beganAt, end }) => {
+      if (end?.isByApi === true) return 0
+      const endedAt = end?.at ?? this.#now()
+      const isLate = endedAt - beganAt > limits.responseTimeoutMs - TOLERANCE_MS
+      const isCutOff = this.#disruptions.wasStopping(write.replica, endedAt - TOLERANCE_MS, endedAt)
+      return isLate || isCutOff ? OVERDUE_TIMEOUTS * limits.responseTimeoutMs : 0
+    })
+    return Math.max(0, ...limitsMs)
+  }
+
+  /** Until when the API may work on a whole request that is overdue, or whose connection the proxy has closed. */
+  #overdueLimitOf({ write, limits, beganAt, isSilent, end }: Exchange): number | undefined {
+    const isInTime = end?.isByApi ?? this.#now() < beganAt + limits.responseTimeoutMs
+    if (isSilent !== true || isInTime) return undefined
+    if (this.#disruptions.mayHaveLostSession(write.replica, beganAt, this.#now())) return undefined
+    // A takeover during an upload starts the count before the last bytes are sent.
+    return beganAt + OVERDUE_TIMEOUTS * limits.responseTimeoutMs
   }
 
   /** 0 if the write need not settle. */
@@ -100,7 +132,7 @@ export class LeastWait {
         one.replica === replica &&
         one.at > beganAt &&
         one.at < Math.min(at, endedAt) - TOLERANCE_MS &&
-        !this.#wasDisrupted(one.at, one.at + STORED_MS),
+        !this.#disruptions.overlap(one.at, one.at + STORED_MS),
     )
     const all = [limits, ...reloads.map((one) => one.limits)]
     if (outcome !== 'unknown' && !all.some((one) => openStatusesOf(one, routes).includes(outcome)))

@@ -5,8 +5,10 @@ import './machine.ts'
 import 'undici'
 import '../../../src/core/lease/routes.ts'
 import { parseArgs } from 'node:util'
+import { CASE_NAMES, type CaseName } from './cases/cases.ts'
+import { CASE_DEFECTS } from './cases/defects.ts'
 import { Coverage } from './coverage.ts'
-import { DEFECTS } from './defects.ts'
+import { DEFECTS as OTHER_DEFECTS } from './defects.ts'
 import { runHistory } from './history.ts'
 import { RULES, type Violation } from './trace.ts'
 
@@ -18,18 +20,21 @@ const USAGE = `Usage: npm run simulate -- [options]
   --seeds LIST     run only these seeds, with commas between
   --aimed          run only the aimed orders with which each history begins
   --unaimed        leave those orders out
+  --cases LIST     play only these cases of cases/cases.ts, or "all"
   --rules LIST     report only violations of these rules; another one just ends its history
   --keep-going     do not stop at the first violation
   --trace          print every event, and the logs of the replicas
   --digests        print a digest of each history
-  --defect NAME    run a proxy with one of the defects in defects.ts
+  --defect NAME    run a proxy with one of the defects in defects.ts or cases/defects.ts
   --help           print this text
 `
 
-/** In a run with this many histories, every rule and every possible pair of features must occur. */
+/** In a run with this many histories, every rule, every case and every possible pair of features must occur. */
 const LONG_RUN = 2_000
 
 const PROGRESS_SECONDS = 10
+
+const DEFECTS = { ...OTHER_DEFECTS, ...CASE_DEFECTS }
 
 const print = (line: string) => void process.stdout.write(`${line}\n`)
 
@@ -44,6 +49,7 @@ function readOptions() {
       seeds: string,
       defect: string,
       rules: string,
+      cases: string,
       'keep-going': boolean,
       aimed: boolean,
       unaimed: boolean,
@@ -65,6 +71,11 @@ function readOptions() {
   const rules = values.rules?.split(',') ?? Object.keys(RULES)
   if (!rules.every((rule) => Object.hasOwn(RULES, rule)))
     throw new Error(`--rules must list numbers from 1 to ${Object.keys(RULES).length}`)
+  const cases = values.cases === 'all' ? CASE_NAMES : values.cases?.split(',')
+  if (cases?.some((name) => !CASE_NAMES.includes(name as CaseName)) === true)
+    throw new Error(`--cases must be "all", or list some of ${CASE_NAMES.join(', ')}`)
+  if (cases !== undefined && (values.aimed ?? values.unaimed) === true)
+    throw new Error('--cases excludes --aimed and --unaimed')
   const seeds = values.seeds?.split(',').map((text) => number('seeds', text))
   const first = number('seed', values.seed ?? String(Math.floor(Math.random() * 1e9)))
   const histories =
@@ -73,6 +84,7 @@ function readOptions() {
   return {
     ...values,
     rules: rules.map(Number),
+    caseNames: cases as CaseName[] | undefined,
     seedOf: (i: number) => seeds?.[i] ?? first + i,
     histories: histories ?? Infinity,
     seconds: seconds === undefined ? Infinity : number('seconds', seconds),
@@ -103,14 +115,16 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
       defect,
       aimedOnly: options.aimed,
       isUnaimed: options.unaimed,
+      cases: options.caseNames,
     })
     coverage.add(history)
     if (options.digests === true) print(`seed ${seed}: ${history.digest}`)
     if (history.violation !== undefined && options.rules.includes(history.violation.rule)) {
       violations++
       const unaimed = options.unaimed === true ? ' --unaimed' : ''
+      const cases = options.cases === undefined ? '' : ` --cases ${options.cases}`
       const broken = options.defect === undefined ? '' : ` --defect ${options.defect}`
-      printViolation(seed, history.violation, unaimed + broken)
+      printViolation(seed, history.violation, unaimed + cases + broken)
       if (options['keep-going'] !== true) break
     }
     if (elapsed() < progressAt) continue
@@ -118,7 +132,8 @@ async function simulate(options: ReturnType<typeof readOptions>): Promise<boolea
     print(totals())
   }
   if (violations === 0 && coverage.histories > 1) print(`\n${coverage.report().join('\n')}\n`)
-  const isPartial = options.aimed === true || options.unaimed === true
+  const isPartial =
+    options.aimed === true || options.unaimed === true || options.cases !== undefined
   const gaps = coverage.histories < LONG_RUN || isPartial ? [] : coverage.gaps
   if (gaps.length > 0) print(`Never exercised: ${gaps.join(', ')}`)
   print(totals())

@@ -5,13 +5,14 @@ import type { Grant } from '../../../src/core/lease/schemas.ts'
 import type { Ownership } from './checker.ts'
 import type { Response } from './client.ts'
 import { send, type Sending } from './requests.ts'
-import { promisedMs, type Scope } from './settings.ts'
+import { promisedMs, SCOPES, type Scope } from './settings.ts'
 import type { Simulation } from './simulation.ts'
 
 export function nextExternal(simulation: Simulation, scope: Scope, step = 1n): Ownership {
   const { tokens, checker, machine } = simulation
-  const number = (tokens.last.get(scope) ?? 0n) + step
-  if (step === 1n) tokens.last.set(scope, number)
+  const counter = tokens.hasOneCounter ? SCOPES[0] : scope
+  const number = (tokens.last.get(counter) ?? 0n) + step
+  if (step === 1n) tokens.last.set(counter, number)
   const token = joinToken(tokens.generation, number)
   checker.issued(scope, token)
   const text = formatToken(token)

@@ -5,7 +5,14 @@ import type { Connection } from './client.ts'
 import type { Slot } from './cluster.ts'
 import { acquire, nextExternal, release } from './ownership.ts'
 import { put, sendWrite, subscribe, type WriteRequest } from './requests.ts'
-import { bufferBytesOf, longestWaitMs, openStatusesOf, SCOPES, type Scope } from './settings.ts'
+import {
+  bufferBytesOf,
+  longestWaitMs,
+  openStatusesOf,
+  SCOPES,
+  SLOWEST_RATE,
+  type Scope,
+} from './settings.ts'
 import type { Simulation } from './simulation.ts'
 import { FAULT, type Rule } from './trace.ts'
 import { ENDS_AT, streamed } from './uploads.ts'
@@ -32,9 +39,16 @@ export function documentedWaitMs(simulation: Simulation): number {
   return simulation.onSlowestClock(Math.max(...waitsMs))
 }
 
-/** After a reload has renamed scopes, older writes have `takeoverTimeout` before they are aborted. */
+/** What overdue writes can add to that. After a stop, the others add a margin for the drift of the clocks. */
+export function overdueWaitMs(simulation: Simulation): number {
+  return simulation.onSlowestClock(simulation.checker.leastWait.longestOverdueMs / SLOWEST_RATE)
+}
+
+const HOLDING_RELOADS = ['rename', 'addRoute', 'enforce'] as const
+
+/** After a reload has renamed scopes or begun to enforce, older writes have `takeoverTimeout` before they are aborted. */
 function renameWaitMs(simulation: Simulation): number {
-  if (!simulation.has('rename') && !simulation.has('addRoute')) return 0
+  if (!HOLDING_RELOADS.some((feature) => simulation.has(feature))) return 0
   const timeoutsMs = simulation.cluster.versions.map(
     ({ limits }) => limits.takeoverTimeoutMs ?? LEAST_DEFAULT_TAKEOVER_MS,
   )
@@ -48,15 +62,16 @@ export async function checkRecovery(simulation: Simulation): Promise<void> {
   const longestTtlMs = simulation.onSlowestClock(simulation.longestTtlMs)
   const allowedMs =
     renameWaitMs(simulation) + documentedWaitMs(simulation) + SLACK_MS + longestTtlMs
-  const deadline = machine.now + allowedMs
+  const began = machine.now
+  const isInTime = () => machine.now < began + allowedMs + overdueWaitMs(simulation)
   const recoveries = SCOPES.map(async (scope) => {
     const attempts: string[] = []
-    while (machine.now < deadline) {
+    while (isInTime()) {
       if (await takeOver(simulation, scope, random.pick(cluster.slots), attempts)) break
       await machine.sleep(250)
     }
-    const message = `no new owner of ${scope} got through in ${allowedMs} ms`
-    trace.check(6, machine.now < deadline, message, ...attempts.slice(-4))
+    const message = `no new owner of ${scope} got through in ${Math.round(machine.now - began)} ms`
+    trace.check(6, isInTime(), message, ...attempts.slice(-4))
   })
   await Promise.all(recoveries)
 }

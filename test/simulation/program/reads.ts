@@ -14,6 +14,8 @@ export interface NamedRead {
   readonly isForged?: boolean
   /** How long the API waits before it responds. */
   readonly delayMs?: number
+  /** Default: a random one. */
+  readonly path?: string
 }
 
 /** A scope that only observes. Its tokens rise and fall at random. */
@@ -41,7 +43,7 @@ export async function plainRead(
 /** A read or a claim that names its scopes. Its path is often that of another scope, which must not matter. */
 export async function namedRead(
   simulation: Simulation,
-  { kind, owned, isForged = false, delayMs = 0 }: NamedRead,
+  { kind, owned, isForged = false, delayMs = 0, path }: NamedRead,
   sending?: Sending,
 ): Promise<Response & { readonly name: string }> {
   const { random, checker } = simulation
@@ -52,7 +54,8 @@ export async function namedRead(
   if (kind !== 'claim' && random.chance(0.1)) pairs.unshift([UNKNOWN_SCOPE, '1'])
   const method = kind === 'claim' ? random.pick(['HEAD', 'GET']) : 'GET'
   const scope = random.pick(SCOPES)
-  const line = `${method} ${random.pick([`${scope}/state`, `${scope}/result`, '/current', '/'])}`
+  const anyPath = random.pick([`${scope}/state`, `${scope}/result`, '/current', '/'])
+  const line = `${method} ${path ?? anyPath}`
   const headers = {
     'X-Request-Id': name,
     'Fencing-Token-Scope': pairs.map(([named]) => named).join(),

@@ -76,7 +76,7 @@ export async function resumeLostStore(simulation: Simulation): Promise<void> {
   const generation = tokens.generation + 1n
   const floor = joinToken(generation, 0n)
   const silenceMs = fixed.sessionTtlMs + longestSettleMs(cluster.versions)
-  checker.disrupted(silenceMs)
+  for (const { index } of cluster.slots) checker.disruptions.add(index, silenceMs)
   for (const scope of SCOPES) checker.issued(scope, floor)
   const report = (message: string) => trace.note(FAULT, `store resume: ${message}`)
   const request = { generation, silenceMs }

@@ -59,7 +59,7 @@ export async function sendWrite(
 ): Promise<Response & { readonly name: string }> {
   const { machine, checker, random, cluster, trace } = simulation
   const name = simulation.name('write')
-  const write = {
+  const write: Write = {
     name,
     routes,
     owned,
@@ -98,7 +98,7 @@ export async function sendWrite(
   )
   checker.responded(write, response)
   if (response.result === 'oversized') {
-    const buffers = cluster.versions.map(({ limits }) => bufferBytesOf(limits))
+    const buffers = cluster.versions.map(({ limits }) => bufferBytesOf(limits, routes[0]))
     const isTooLarge = buffers.some((buffer) => buffer > 0 && buffer < (bytes ?? 0))
     trace.check(14, isTooLarge && mustStream !== true, `${name} was refused as oversized`, name)
   }

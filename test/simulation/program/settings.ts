@@ -20,17 +20,21 @@ export const portOf = (replica: number) => 8000 + replica
 export const dataFolderOf = (replica: number) => `/data/${replica}`
 
 /** `result` takes each token once. `current` is one resource, whose scope a reload can rename. */
-export type RouteName = 'result' | 'jobs' | 'drafts' | 'bulk' | 'current' | 'watched'
+export type RouteName = 'result' | 'jobs' | 'drafts' | 'bulk' | 'current' | 'watched' | 'adopted'
+
+/** With the feature `sessionTtls`, each start draws one of these. */
+export const SESSION_TTLS_MS = [2_000, 2_000, 5_000] as const
 
 /** What no reload changes. */
 export type Fixed = ReturnType<typeof drawFixed>
 
 export function drawFixed(random: Random, features: ReadonlySet<Feature>) {
+  const ttlsMs = features.has('sessionTtls') ? SESSION_TTLS_MS : [random.pick([2_000, 3_000])]
   return {
     features,
     replicas: features.has('single') ? 1 : random.pick([1, 2, 2, 3]),
-    /** 0 if the store is not shared. */
-    sessionTtlMs: features.has('single') ? 0 : random.pick([2_000, 3_000]),
+    /** The longest of any replica, or 0 if the store is not shared. */
+    sessionTtlMs: features.has('single') ? 0 : Math.max(...ttlsMs),
     maxConnections: random.pick([3, 8]),
     maxWaiting: random.pick([2, 1024, 1024]),
     staleStatus: random.pick([undefined, 412]),
@@ -45,21 +49,21 @@ export type Limits = ReturnType<typeof drawLimits>
 export function drawLimits(random: Random, features: ReadonlySet<Feature>) {
   const isAuto = features.has('autoSettle') && random.chance(0.7)
   // After a crash, the longest time of all routes counts. So they change together.
-  const scale = random.pick([100, 700, 3_000])
+  const scale = random.pick([0, 100, 100, 700, 700, 2_000])
   const settleMs = () => scale * random.between(1, 3)
   return {
     settleMs: isAuto ? undefined : settleMs(),
-    settleAfter: random.pick([undefined, undefined, [202, 401, 503]]),
+    settleAfter: random.pick([undefined, undefined, [401, 429]]),
     routeSettleMs: {
       jobs: random.pick([undefined, settleMs()]),
       drafts: random.pick([undefined, 100, settleMs()]),
     } as Partial<Record<RouteName, number | undefined>>,
     routeSettleAfter: {
-      jobs: random.pick([undefined, undefined, [200, 202, 504]]),
+      jobs: random.pick([undefined, undefined, [200]]),
       drafts: random.pick([undefined, []]),
     } as Partial<Record<RouteName, number[] | undefined>>,
     takeoverTimeoutMs: random.pick([undefined, undefined, 0, 1_500, 8_000]),
-    responseTimeoutMs: random.pick([1_500, 4_000, 7_000]),
+    responseTimeoutMs: random.pick([1_500, 1_500, 4_000, 7_000]),
     readTimeoutMs: random.pick([undefined, 20_000]),
     clientTimeoutMs: random.pick([1_500, 4_000]),
     idleTimeoutMs: random.pick([undefined, 5_000]),
@@ -92,6 +96,19 @@ export interface Version {
   readonly declaresNotes: boolean
   /** One more route for the same scopes, which declares them or makes them from its path. */
   readonly extraRoute: 'declare' | 'scope' | undefined
+  /** Whether the route `adopted` enforces. Otherwise it observes. */
+  readonly isAdopted: boolean
+}
+
+export function firstVersion(limits: Limits): Version {
+  return {
+    number: 0,
+    limits,
+    currentScope: '/jobs/1',
+    declaresNotes: false,
+    extraRoute: undefined,
+    isAdopted: false,
+  }
 }
 
 const text = (ms: number | undefined) => (ms === undefined ? undefined : `${ms}ms`)
@@ -181,6 +198,7 @@ function routesOf({ features, ...fixed }: Fixed, version: Version): object[] {
     { path: '/current', methods: ['PATCH'], declare: extended },
     { path: '/current', scope: version.currentScope },
     { path: '/watched', declare: ['/items/{item:int}'], mode: 'observe' },
+    { path: '/adopted/{job:int}', scope, mode: version.isAdopted ? undefined : 'observe' },
     ...(version.extraRoute === undefined ? [] : [extra[version.extraRoute]]),
     ...(features.has('declared') ? [{ path: '/**', declare, ...rulesOfJobs }] : []),
   ]
@@ -190,25 +208,37 @@ function routesOf({ features, ...fixed }: Fixed, version: Version): object[] {
 
 const DEFAULT_SETTLE_MS = 5_000
 const DEFAULT_BUFFER_BYTES = 1e9
+const DEFAULT_OPEN_STATUSES = [202, 502, 503, 504]
 
 /** A takeover waits for a whole body for at most this many times `responseTimeout`. */
 export const WHOLE_BODY_TIMEOUTS = 10
 
+/** Newer owners wait for an overdue write until this many times `responseTimeout` after its sending. */
+export const OVERDUE_TIMEOUTS = 10
+
 /** The statuses after which the API may work on. */
 export function openStatusesOf(limits: Limits, routes: readonly RouteName[]): number[] {
-  return routes.flatMap(
-    (route) => limits.routeSettleAfter[route] ?? limits.settleAfter ?? [202, 502, 504],
-  )
+  const ofRoutes = routes.flatMap((route) => limits.routeSettleAfter[route] ?? [])
+  return [...DEFAULT_OPEN_STATUSES, ...(limits.settleAfter ?? []), ...ofRoutes]
 }
 
-/** How long after its last bytes the API may apply a write. `isQueued`: it responds with a 2xx first. */
+/** Undefined if the route has no `settle`. */
+export function settleMsOf(limits: Limits, route: RouteName): number | undefined {
+  return limits.routeSettleMs[route] ?? limits.settleMs
+}
+
+/** How long after its last bytes the API may apply a write, if it responds `respondsInMs` after them. */
 export function allowedWorkMs(
   limits: Limits,
   routes: readonly RouteName[],
-  isQueued = false,
+  respondsInMs = limits.responseTimeoutMs,
 ): number {
-  const auto = Math.max(DEFAULT_SETTLE_MS, isQueued ? 0 : limits.responseTimeoutMs)
-  return Math.max(...routes.map((route) => limits.routeSettleMs[route] ?? limits.settleMs ?? auto))
+  const timesMs = routes.map((route) => {
+    const settleMs = settleMsOf(limits, route)
+    if (settleMs !== undefined) return respondsInMs + settleMs
+    return Math.max(DEFAULT_SETTLE_MS, limits.responseTimeoutMs)
+  })
+  return Math.max(...timesMs)
 }
 
 /** How long a write under any of these versions may take effect after its replica is gone. */
@@ -227,11 +257,11 @@ export function settledAt(
   exchange: { readonly lastBytesAt: number; readonly endedAt: number; readonly isQueued: boolean },
 ): number {
   const { lastBytesAt, endedAt, isQueued } = exchange
-  const timeoutAt = isQueued ? 0 : lastBytesAt + limits.responseTimeoutMs
+  const timeoutAt = lastBytesAt + limits.responseTimeoutMs
   const times = routes.map((route) => {
-    const settleMs = limits.routeSettleMs[route] ?? limits.settleMs
-    if (settleMs !== undefined) return endedAt + settleMs
-    return Math.max(endedAt + DEFAULT_SETTLE_MS, timeoutAt)
+    const settleMs = settleMsOf(limits, route)
+    if (settleMs === undefined) return Math.max(endedAt + DEFAULT_SETTLE_MS, timeoutAt)
+    return (isQueued ? endedAt : Math.max(endedAt, timeoutAt)) + settleMs
   })
   return Math.max(...times)
 }
@@ -241,12 +271,13 @@ export function promisedMs({ features }: Fixed, ttlMs: number): number {
   return ttlMs > 60_000 && features.has('clockJump') ? 30_000 : ttlMs
 }
 
-/** The largest body that the route `jobs` takes, or 0 if it streams. */
-export function bufferBytesOf({ jobsBufferBytes, bufferBytes }: Limits): number {
-  return jobsBufferBytes ?? bufferBytes ?? DEFAULT_BUFFER_BYTES
+/** The largest body that the route takes, or 0 if it streams. */
+export function bufferBytesOf(limits: Limits, route: RouteName = 'jobs'): number {
+  const ofRoute = route === 'jobs' ? limits.jobsBufferBytes : undefined
+  return ofRoute ?? limits.bufferBytes ?? DEFAULT_BUFFER_BYTES
 }
 
-/** The longest time from a takeover until every older write has ended, if the API takes each body within `responseTimeout`. */
+/** The longest time from a takeover until every older write has ended, if the API takes each body within `responseTimeout` and no write is overdue. */
 export function longestWaitMs({ features, sessionTtlMs }: Fixed, limits: Limits): number {
   const buffers = limits.bufferBytes !== 0 || bufferBytesOf(limits) > 0
   const exchangeMs = (features.has('finish') || buffers ? 2 : 1) * limits.responseTimeoutMs

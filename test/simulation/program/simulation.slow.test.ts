@@ -7,7 +7,7 @@ import { simulate } from './command.ts'
 import { Coverage } from './coverage.ts'
 import { drawFeatures, FEATURES } from './features.ts'
 import { COVERING_SEEDS, createRandom } from '../../support/simulation/seeds.ts'
-import { drawFixed, drawLimits, IRRELEVANT, settingsOf } from './settings.ts'
+import { drawFixed, drawLimits, firstVersion, IRRELEVANT, settingsOf } from './settings.ts'
 
 test('a few seeds that have every feature break no rule', async () => {
   const drawn = new Set(COVERING_SEEDS.flatMap((seed) => [...drawFeatures(createRandom(seed))]))
@@ -23,6 +23,8 @@ test('a wrong option is refused', async () => {
     ['--seeds', '1', '--seed', '2'],
     ['--rules', '1,x'],
     ['--aimed', '--unaimed'],
+    ['--cases', 'none'],
+    ['--cases', 'all', '--aimed'],
     ['--x'],
   ]) {
     assert.equal((await simulate(...args)).code, 2)
@@ -35,10 +37,19 @@ test('a possible pair of features that never occurred is a gap, and an impossibl
     const features = new Set(
       FEATURES.filter((feature) => feature !== missing && feature !== 'single'),
     )
-    coverage.add({ features, checks: new Map(), writes: 0, digest: '', violation: undefined })
+    coverage.add({
+      features,
+      cases: [],
+      checks: new Map(),
+      writes: 0,
+      digest: '',
+      violation: undefined,
+    })
   }
   assert.ok(
-    ['move with kill', 'single with kill', 'rule 2'].every((gap) => coverage.gaps.includes(gap)),
+    ['move with kill', 'single with kill', 'rule 2', 'overdue-write'].every((gap) =>
+      coverage.gaps.includes(gap),
+    ),
   )
   assert.ok(!['shared with sqlite', 'move with stop'].some((gap) => coverage.gaps.includes(gap)))
 })
@@ -58,14 +69,7 @@ test('every route key, and every setting under fence and leases, is drawn or lis
   const drawn = Array.from({ length: 200 }, (_, seed) => {
     const random = new Random(seed)
     const features = drawFeatures(random)
-    const limits = drawLimits(random, features)
-    const version = {
-      number: 0,
-      limits,
-      currentScope: '/jobs/1',
-      declaresNotes: false,
-      extraRoute: undefined,
-    } as const
+    const version = firstVersion(drawLimits(random, features))
     const { routes, fence, leases } = settingsOf(drawFixed(random, features), version, 0)
     return { 'routes[]': routes, fence: [fence], leases: leases ? [leases] : [] } as Record<
       string,

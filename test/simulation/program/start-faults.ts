@@ -41,17 +41,16 @@ async function failOnPort(simulation: Simulation, slot: Slot): Promise<void> {
 }
 
 async function kill(simulation: Simulation, slot: Slot): Promise<void> {
-  const { cluster, checker } = simulation
   await begin(simulation, slot, 'killInStart')
-  cluster.kill(slot)
-  checker.disrupted(0)
+  simulation.cluster.kill(slot)
+  simulation.checker.disruptions.add(slot.index, 0)
 }
 
 async function stop(simulation: Simulation, slot: Slot): Promise<void> {
   const { cluster, checker } = simulation
   const { started } = await begin(simulation, slot, 'stopInStart')
   await expectStart(simulation, slot, started)
-  if (!(await cluster.stop(slot))) checker.disrupted(0)
+  if (!(await cluster.stop(slot))) checker.disruptions.stoppedUncleanly()
 }
 
 async function reload(simulation: Simulation, slot: Slot): Promise<void> {
@@ -74,7 +73,7 @@ async function killThread(simulation: Simulation, slot: Slot): Promise<void> {
   cluster.disk?.killThread()
   trace.note(FAULT, 'the thread of the store dies')
   if (await started) await cluster.haltWhenDied(slot)
-  checker.disrupted(0)
+  checker.disruptions.add(slot.index, 0)
 }
 
 /** Resolves at some point of a slow start, or just after it. Only the former counts as `feature`. */

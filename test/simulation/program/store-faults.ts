@@ -83,7 +83,7 @@ async function prolongCall(simulation: Simulation, until: number): Promise<void>
   const { index, troubles } = random.pick(cluster.slots)
   const ms = random.between(5_000, 15_000)
   trace.note(FAULT, `the next call of replica ${index} to the store takes ${ms} ms`)
-  checker.disrupted(NEXT_CALL_MS + ms)
+  checker.disruptions.add(index, NEXT_CALL_MS + ms)
   troubles.begin('longCall', { ms })
   await machine.sleep(NEXT_CALL_MS)
   troubles.end('longCall')
@@ -91,10 +91,10 @@ async function prolongCall(simulation: Simulation, until: number): Promise<void>
 }
 
 async function partition(simulation: Simulation, until: number): Promise<void> {
-  const { machine, random, cluster, fixed } = simulation
+  const { machine, random, cluster } = simulation
   await simulation.sleepUpTo((until - machine.now) / 2)
   const slot = random.pick(cluster.slots)
-  const silenceMs = fixed.sessionTtlMs + longestSettleMs([cluster.version])
+  const silenceMs = slot.sessionTtlMs + longestSettleMs([cluster.version])
   const ms = silenceMs + random.fraction() * 4_000
   cutOff(simulation, slot, ms)
   simulation.isolated = slot
@@ -104,7 +104,7 @@ async function partition(simulation: Simulation, until: number): Promise<void> {
 
 export function cutOff({ machine, trace, checker }: Simulation, slot: Slot, ms: number): void {
   trace.note(FAULT, `replica ${slot.index} loses the store for ${Math.round(ms)} ms`)
-  checker.disrupted(ms)
+  checker.disruptions.add(slot.index, ms)
   slot.outageEndsAt = Math.max(slot.outageEndsAt, machine.now + ms)
 }
 
@@ -114,6 +114,6 @@ export function loseResponses(
   ms: number,
 ): void {
   trace.note(FAULT, `replica ${slot.index} loses the responses to raises for ${Math.round(ms)} ms`)
-  checker.disrupted(ms)
+  checker.disruptions.add(slot.index, ms)
   slot.lossEndsAt = Math.max(slot.lossEndsAt, machine.now + ms)
 }

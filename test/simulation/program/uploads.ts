@@ -1,6 +1,6 @@
 /** Writes whose bodies arrive in parts, and what the API may get of them. */
 import type { IncomingMessage } from 'node:http'
-import type { Ownership } from './checker.ts'
+import type { Ownership, Write } from './checker.ts'
 import type { Connection } from './client.ts'
 import { LARGE_PACKET_BYTES } from './machine.ts'
 import { put, withHeaders, type WriteRequest } from './requests.ts'
@@ -93,19 +93,21 @@ export function checkUpload(
 ): void {
   const { machine, trace, checker } = simulation
   const name = String(req.headers['x-request-id'])
-  const { bytes = 0, mustStream = false } = checker.writes.get(name) ?? {}
-  if (mustStream || bufferBytesOf(limits) === 0) return
+  const { bytes = 0, mustStream = false, kind, routes } = checker.writes.get(name) as Write
+  const bufferBytes = bufferBytesOf(limits, routes[0])
+  if (mustStream || kind !== 'fenced' || bufferBytes === 0) return
   simulation.uses('buffer')
   const beganAt = machine.now
   const hasEnded = beganAt > Number(req.headers[ENDS_AT])
   trace.check(14, hasEnded, `${name} was sent before its client had finished`, name)
-  trace.check(14, bytes <= bufferBytesOf(limits), `${name} is larger than buffer`, name)
+  trace.check(14, bytes <= bufferBytes, `${name} is larger than buffer`, name)
   req.once('close', () => {
     const isLimited = machine.now >= Number(req.headers[LIMITED_FROM] ?? Infinity)
     const mustBeWhole = !hasEndedIt() && !isLimited
     if (!req.complete) trace.note(name, 'the API has only a fragment')
     machine.after(END_OF_STOP_MS, () => {
-      const holds = req.complete || !mustBeWhole || checker.wasDisrupted(beganAt, machine.now)
+      const holds =
+        req.complete || !mustBeWhole || checker.disruptions.overlap(beganAt, machine.now)
       trace.check(22, holds, `the API got only a fragment of ${name}`, name)
     })
   })

@@ -105,6 +105,7 @@ async function write(simulation: Simulation, held: Held): Promise<unknown> {
     const bulk = { line: 'POST /bulk', routes: ['bulk'], owned: held } as const
     return go(random.chance(0.5) ? bulk : toCurrent(simulation, held))
   }
+  if (simulation.uses('enforce', 0.15)) return go(drawAdopted(simulation, own))
   const kind = simulation.pick(['put'], [...KINDS, 'forged', 'reads', 'subscribers', 'endless'])
   switch (kind) {
     case 'put':
@@ -139,6 +140,17 @@ async function write(simulation: Simulation, held: Held): Promise<unknown> {
 }
 
 export const draftOf = ({ scope }: Ownership) => `${scope.replace('jobs', 'drafts')}/x`
+
+/** Sends the write to the route that begins to enforce. */
+export function toAdopted(request: WriteRequest, { scope }: Ownership): WriteRequest {
+  const line = `PUT ${scope.replace('jobs', 'adopted')}`
+  return { ...request, line, routes: ['adopted'], kind: 'undecided' }
+}
+
+function drawAdopted(simulation: Simulation, own: Ownership): WriteRequest {
+  const request = simulation.uses('upload', 0.2) ? upload(simulation, own) : put(own)
+  return toAdopted({ ...request, owned: simulation.random.pick([[own], [own], []]) }, own)
+}
 
 /** A write with a token that was not issued as it is sent. */
 export function forged({ random, checker }: Simulation, own: Ownership): WriteRequest {

@@ -5,7 +5,10 @@ import { Random } from './random.ts'
 export const createRandom = (seed: number) => new Random(Math.imul(seed, 0x9e3779b1))
 
 /** Together they have every feature. */
-export const COVERING_SEEDS = [12, 28, 50, 113, 162, 191, 254, 328]
+export const COVERING_SEEDS = [8, 12, 50, 113, 162, 191, 254, 328]
+
+/** The deployments in which the tests play the cases. */
+export const CASE_SEEDS = { replicas: 7, replicasWithLeases: 4, sqliteWithLeases: 5 }
 
 /** Where the search for each of `DEFECTS` begins. The default is 1. */
 export const FOUND_DEFECTS: Readonly<Record<string, number>> = {

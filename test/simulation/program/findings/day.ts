@@ -18,7 +18,7 @@ export interface Day {
 export const DAYS: readonly Day[] = [
   { replicas: 1, hasLeases: true, declares: true },
   { replicas: 1, hasLeases: false, declares: false, settle: '5m' },
-  { replicas: 2, hasLeases: false, declares: true, settle: '30s' },
+  { replicas: 2, hasLeases: false, declares: true },
   { replicas: 3, hasLeases: true, declares: false, settle: '30s' },
 ]
 

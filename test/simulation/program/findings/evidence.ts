@@ -135,10 +135,10 @@ export class Evidence {
     return (hasWorked || entries.length <= HANDFUL) && entries.every(isOutage) && spanMs <= BRIEF_MS
   }
 
-  /** It has outlasted a limit of the settings that it came under. */
+  /** It has outlasted the `responseTimeout` that it came under. */
   isTooSlow({ answer, hasArrived, version }: Entry): boolean {
     if (!hasArrived || this.ledger.versions[version]?.isPatient === true) return false
-    return answer === 'hang' || (answer === 'slow' && this.ledger.sequence.hasSettle)
+    return answer === 'hang' || answer === 'slow'
   }
 
   #isSuspect(entry: Entry): boolean {

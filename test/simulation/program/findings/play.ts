@@ -203,7 +203,7 @@ function fileOf({ hasCatchAll, hasSettle }: Sequence, settings: Settings): objec
       url: `http://127.0.0.1:${API_PORTS[upstream]}`,
       responseTimeout: isPatient ? '8s' : '2s',
     },
-    fence: hasSettle ? { settle: isPatient ? '8s' : '1s' } : undefined,
+    fence: hasSettle ? { settle: '1s' } : undefined,
     routes: [
       { path: JOBS, mode: observesJobs ? 'observe' : undefined },
       { path: REPORTS },

@@ -162,7 +162,7 @@ function* faultsNeedAction(look: Look, evidence: Evidence): Iterable<Verdict> {
 
   const hasSameLimits = (entry: Entry) => ledger.hasKept(entry, ({ isPatient }) => isPatient)
   if (current.some((entry) => evidence.isTooSlow(entry) && hasSameLimits(entry)))
-    yield ['tooSlow', needs('response_timeout', 'settle_too_short'), '']
+    yield ['tooSlow', needs('response_timeout'), '']
 
   if (current.some((entry) => isStale(entry) && entry.isObserved && entry.hasArrived))
     yield ['staleForwarded', needs('stale_forwarded', 'mark_too_high'), '']

@@ -16,7 +16,7 @@ import { call, type Call, type Response } from '../client.ts'
 import { Cluster, type Slot } from '../cluster.ts'
 import { Machine } from '../machine.ts'
 import { createRandom } from '../../../support/simulation/seeds.ts'
-import { API_PORT, dataFolderOf, drawFixed, drawLimits, portOf } from '../settings.ts'
+import { API_PORT, dataFolderOf, drawFixed, drawLimits, firstVersion, portOf } from '../settings.ts'
 import { Trace } from '../trace.ts'
 import type { Defect } from './defects.ts'
 import { Histories } from './histories.ts'
@@ -26,10 +26,10 @@ export const MINUTE = 60 * SECOND
 export const HOUR = 60 * MINUTE
 export const DAY = 24 * HOUR
 
-/** What the API does with a request. `slow` is a 200 after `SLOW_MS`. */
+/** What the API does with a request. `slow` is a 200 in two parts, each after `SLOW_MS`. So it never times out. */
 export type Answer = number | 'slow' | 'hang' | 'reset'
 
-export const SLOW_MS = 1_500
+const SLOW_MS = 1_500
 
 /** Both lead to the same API. */
 export const API_PORTS = [API_PORT, API_PORT + 1] as const
@@ -79,9 +79,7 @@ export class Site {
     this.#histories = new Histories(machine, defect)
     const features = new Set([replicas > 1 ? 'shared' : 'single'] as const)
     const fixed = { ...drawFixed(random, features), replicas }
-    const limits = drawLimits(random, features)
-    const unused = { currentScope: '/jobs/1', declaresNotes: false, extraRoute: undefined } as const
-    const version = { number: 0, limits, ...unused }
+    const version = firstVersion(drawLimits(random, features))
     this.cluster = new Cluster(machine, this.#trace, fixed, version, defect)
     this.cluster.openHistory = (settings) => this.#histories.open(settings)
     this.cluster.settingsOf = (replica) => ({
@@ -201,8 +199,10 @@ export class Site {
     req.on('error', () => undefined).resume()
     req.on('end', () => {
       if (answer === 'reset') req.socket.resetAndDestroy()
-      else if (answer === 'slow') this.machine.after(SLOW_MS, () => res.end())
-      else if (answer !== 'hang') res.writeHead(Number(answer)).end()
+      else if (answer === 'slow') {
+        this.machine.after(SLOW_MS, () => res.write('a'))
+        this.machine.after(2 * SLOW_MS, () => res.end())
+      } else if (answer !== 'hang') res.writeHead(Number(answer)).end()
     })
   }
 }

@@ -9,7 +9,7 @@ export interface Settings {
   readonly hasV2: boolean
   /** An index of `API_PORTS`. */
   readonly upstream: 0 | 1
-  /** `responseTimeout` and `settle` are long enough for every write. */
+  /** `responseTimeout` is long enough for every write. */
   readonly isPatient: boolean
   /** It has no effect on any write. */
   readonly idleTimeout: '75s' | '80s'
@@ -88,7 +88,7 @@ export function drawSequence(random: Random): Sequence {
     replicas,
     hasCatchAll: random.chance(0.3),
     // Replicas must have it.
-    hasSettle: random.chance(0.3) || replicas > 1,
+    hasSettle: random.chance(0.3),
     observesJobs: random.chance(0.15),
     observesAll: random.chance(0.12),
   }

@@ -8,21 +8,6 @@ async function severitiesOf(it: Deployment, kind: string): Promise<string[]> {
 }
 
 export const FINDINGS: Scenarios = {
-  'a MOVE may take as long as the settle time of its Destination': {
-    setup: {
-      settle: 10,
-      routes: [{ path: '/drafts/{job:int}/**', scope: '/jobs/{job}', settle: '100ms' }],
-    },
-    async play(it) {
-      const { token } = await it.own()
-      const move = { line: 'MOVE /drafts/1/x', headers: { Destination: '/jobs/1/state' } }
-      assert.equal((await it.write(token, { afterMs: 1_000 }, move)).status, 200)
-      assert.deepEqual(await severitiesOf(it, 'settle_too_short'), [])
-      await it.write(token, { afterMs: 500 }, { line: 'PUT /drafts/1/x' })
-      assert.deepEqual(await severitiesOf(it, 'settle_too_short'), ['action'])
-    },
-  },
-
   'ten 503s during an ordinary wait do not count against the route': {
     setup: { settle: 30, takeoverTimeout: 1 },
     async play(it) {

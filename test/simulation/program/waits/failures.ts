@@ -134,11 +134,14 @@ const survivorsRestart =
 /** The operator resumes an empty store beside running replicas, or a backup that still has their sessions. */
 const resumes =
   (what: 'empty' | 'backup'): Case =>
-  ({ cluster, tokens }, { sessionTtl = 5, settle = 30 }) => {
+  ({ cluster, tokens }, { sessionTtl = 5, responseTimeout = 60 }) => {
     const ended = what === 'empty' ? [] : cluster.slots
     if (what === 'empty') cluster.store = new MemoryStore()
     for (const slot of ended) cluster.kill(slot)
-    const request = { generation: ++tokens.generation, silenceMs: 1_000 * (sessionTtl + settle) }
+    const request = {
+      generation: ++tokens.generation,
+      silenceMs: 1_000 * (sessionTtl + responseTimeout),
+    }
     void resume(cluster.store, request, () => undefined).then(() =>
       Promise.all(ended.map((slot) => cluster.start(slot))),
     )
@@ -183,12 +186,16 @@ export const FAILURES: Readonly<Record<string, Cases>> = {
     [{}, sendsMessage(59_000)],
   ],
   'The API refuses connections': [[{}, whileApiIsDown]],
-  'The API dies under a write, or responds 502 or 504': [
+  'The API dies under a write, or responds 502, 503 or 504': [
     [{}, writes({ does: 'reset' })],
     [{}, writes({ status: 502 })],
+    [{}, writes({ status: 503 })],
     [{}, writes({ status: 504, afterMs: 59_000 })],
   ],
-  'The API hangs': [[{}, inFlight]],
+  'The API is slow or hangs': [
+    [{}, begins({ afterMs: 60_500 }, true)],
+    [{}, inFlight],
+  ],
   'The API responds 202': [[{}, writes({ status: 202 })]],
   'The API responds before the end of an upload': [
     [STREAMING, uploads({ does: 'respond early' }, 'stalls')],
@@ -241,6 +248,11 @@ export const FAILURES: Readonly<Record<string, Cases>> = {
       [40, 40],
     ],
   ],
+  'A stop closes an overdue write, or cuts a write off': [
+    [{}, steps(inFlight, restarts('stop'))],
+    [{}, steps(inFlight, waits(60_500), restarts('stop'))],
+    [{}, steps(inFlight, waits(599_000), restarts('stop'))],
+  ],
   'A replica dies, hangs or loses the store': [
     kills,
     hangs,
@@ -255,10 +267,10 @@ export const FAILURES: Readonly<Record<string, Cases>> = {
   ].map((job) => [{ ...SHARED, ...LEASES }, steps(job, kills)]),
   'A replica stops cleanly': [
     [SHARED, steps(writes(), stops)],
-    [SHARED, steps(writes({ status: 504 }), stops), [33, 34]],
-    [SHARED, steps(inFlight, kills, waits(20_000), survivorsRestart(true)), [13, 16]],
-    [SHARED, steps(inFlight, kills, waits(20_000), survivorsRestart(false)), [13, 16]],
-    [SHARED, steps(inFlight, kills, survivorsRestart(false)), [34, 36]],
+    [SHARED, steps(writes({ status: 504 }), stops), [66, 67]],
+    [SHARED, steps(inFlight, kills, waits(20_000), survivorsRestart(true)), [43, 46]],
+    [SHARED, steps(inFlight, kills, waits(20_000), survivorsRestart(false)), [43, 46]],
+    [SHARED, steps(inFlight, kills, survivorsRestart(false)), [64, 66]],
   ],
   'The leader dies': [[{ ...SHARED, ...LEASES }, (it) => it.cluster.kill(it.leader)]],
   'The leader stops cleanly': [[{ ...SHARED, ...LEASES }, (it) => void it.cluster.stop(it.leader)]],
@@ -266,7 +278,7 @@ export const FAILURES: Readonly<Record<string, Cases>> = {
     [{}, steps(writes(), storeFails(10_000))],
     [SHARED, steps(writes(), storeFails(10_000))],
     [SHARED, steps(inFlight, storeFails(4_600))],
-    [SHARED, steps(inFlight, storeFails(60_000)), [0, 0]],
+    [SHARED, steps(inFlight, storeFails(90_000)), [0, 0]],
   ],
   'The store loses marks': [
     [SHARED, steps(writes(), resumes('empty'))],

@@ -1,0 +1,11 @@
+import type { Feature } from '../features.ts'
+import type { Limits } from '../settings.ts'
+import type { Stage } from '../stage.ts'
+
+export interface Case {
+  /** `replicas` stands for at least two. */
+  readonly needs?: readonly (Feature | 'replicas')[]
+  /** They replace the random ones. */
+  readonly limits?: Partial<Limits>
+  readonly play: (stage: Stage) => Promise<void>
+}

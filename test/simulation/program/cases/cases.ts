@@ -1,0 +1,48 @@
+/**
+ * A history of the longest waits, and of changes of the settings during them. Each case needs particular settings, and
+ * takes too long to be drawn often. So the cases have a history of their own, whose other settings are random.
+ */
+import { RECOVERY_MS } from '../disruptions.ts'
+import { drawLimits } from '../settings.ts'
+import type { Simulation } from '../simulation.ts'
+import { reloadAll, setStage } from '../stage.ts'
+import { FAULT } from '../trace.ts'
+import type { Case } from './case.ts'
+import { ENFORCING } from './enforcing.ts'
+import { OVERDUE } from './overdue.ts'
+import { RENAMING } from './renaming.ts'
+import { SESSIONS } from './sessions.ts'
+import { SETTLING } from './settling.ts'
+
+const CASES = { ...SETTLING, ...OVERDUE, ...ENFORCING, ...RENAMING, ...SESSIONS }
+
+export type CaseName = keyof typeof CASES
+
+export const CASE_NAMES = Object.keys(CASES) as CaseName[]
+
+/** The replicas must be running, with real histories. Without `names`, it draws one case. */
+export async function playCases(
+  simulation: Simulation,
+  names: readonly CaseName[] | undefined,
+): Promise<void> {
+  const { machine, random, trace, fixed } = simulation
+  const isMet = (need: NonNullable<Case['needs']>[number]) =>
+    need === 'replicas' ? fixed.replicas > 1 : simulation.has(need)
+  const isPossible = (name: CaseName) => (CASES[name] as Case).needs?.every(isMet) ?? true
+  const drawn = names ?? [random.pick(CASE_NAMES.filter(isPossible) as [CaseName])]
+  simulation.isCalm = true
+  // Otherwise a rename could lock the owner of the new scope out.
+  simulation.tokens.hasOneCounter = true
+  for (const name of drawn.filter(isPossible)) {
+    const { limits, play }: Case = CASES[name]
+    trace.note(FAULT, `the next case is ${name}`)
+    reloadAll(simulation, {
+      limits: { ...drawLimits(random, fixed.features), maxTtlMs: 90_000, ...limits },
+      isAdopted: false,
+    })
+    // No earlier start or crash may excuse a violation.
+    await machine.sleep(RECOVERY_MS)
+    await play(await setStage(simulation, '15s'))
+    simulation.played.push(name)
+  }
+}

@@ -1,0 +1,59 @@
+/** The route `adopted` begins to enforce, while the API still works on a write that it has observed. */
+import { DELAY, QUEUED } from '../api.ts'
+import type { Ownership } from '../checker.ts'
+import { release } from '../ownership.ts'
+import { put, sendWrite, withHeaders, type WriteRequest } from '../requests.ts'
+import { becomeOwner, rollOut, sendSurely, type Rollout, type Stage } from '../stage.ts'
+import { toAdopted } from '../worker.ts'
+import type { Case } from './case.ts'
+import { sendOverdue, SHORT_LIMITS } from './overdue.ts'
+
+/** The work after a 202 outlasts a restart. */
+const LONG_WORK = { responseTimeoutMs: 7_000, settleMs: undefined }
+
+const enforceBy = (how: Rollout, token: 'token' | 'none' | 'either' = 'either'): Case => ({
+  limits: LONG_WORK,
+  ...(how === 'rollingUpdate' && { needs: ['replicas'] }),
+  async play(stage) {
+    const { simulation, own, slot } = stage
+    const hasToken = token === 'either' ? simulation.random.chance(0.5) : token === 'token'
+    const request = withHeaders(toAdopted({ ...put(own), owned: hasToken ? [own] : [] }, own), {
+      [QUEUED]: 1,
+      [DELAY]: simulation.random.pick([0, 1_000]),
+    })
+    await enforce(stage, how, async () => {
+      void sendWrite(simulation, request, { slot })
+      await simulation.machine.sleep(50)
+    })
+  },
+})
+
+const enforceWhileOverdue = (how: Rollout): Case => ({
+  limits: SHORT_LIMITS,
+  play: (stage) => enforce(stage, how, () => sendOverdue(stage, adopted(stage.own))),
+})
+
+export const ENFORCING = {
+  'enforce-by-reload': enforceBy('reload', 'token'),
+  'enforce-without-token': enforceBy('reload', 'none'),
+  'enforce-by-restart': enforceBy('restart'),
+  'enforce-after-crash': enforceBy('crash'),
+  'enforce-by-rolling-update': enforceBy('rollingUpdate'),
+  'enforce-while-overdue': enforceWhileOverdue('reload'),
+  'enforce-by-restart-while-overdue': enforceWhileOverdue('restart'),
+} satisfies Record<string, Case>
+
+const adopted = (own: Ownership): WriteRequest => toAdopted(put(own), own)
+
+async function enforce(stage: Stage, how: Rollout, observe: () => Promise<void>): Promise<void> {
+  const { simulation, own, other } = stage
+  await release(simulation, own)
+  const next = await becomeOwner(simulation, own.scope, other, '60s')
+  await observe()
+  const writes: Promise<void>[] = []
+  await rollOut(stage, how, { isAdopted: true }, (slot) => {
+    writes.push(sendSurely(simulation, adopted(next), slot))
+  })
+  await Promise.all(writes)
+  await release(simulation, next)
+}
