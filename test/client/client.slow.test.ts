@@ -465,13 +465,16 @@ describe('a lease that is lost', { timeout: 60_000 }, () => {
 
   test('a response from something other than the service does not prolong a lease', async (t) => {
     const proxied = await startSite(t)
+    // On a busy machine, `acquire` itself renews.
+    let isAcquired = false
     const elsewhere: typeof fetch = async (input, init) => {
       const response = await fetch(input, init)
-      if (!response.url.endsWith('/renew')) return response
+      if (!isAcquired || !response.url.endsWith('/renew')) return response
       return Response.json({ lease: 'another', token: '1', scope: SCOPE, ttl: '1h' })
     }
     const client = new FencingClient(proxied.relay.url, { fetch: elsewhere })
     const lease = await client.acquire({ scope: SCOPE, ttl: '1s' })
+    isAcquired = true
     assert.equal((await loss(lease)).why, 'expired')
   })
 })
@@ -743,7 +746,8 @@ describe('odd responses', { timeout: 60_000 }, () => {
       const lease = await client.acquire({ scope: SCOPE })
       assert.equal(lease.token, token)
       await lease.fetch('/jobs/17', { method: 'PUT' })
-      assert.equal(upstream.seen.at(-1)?.headers['fencing-token'], token)
+      const sent = upstream.seen.findLast(({ method }) => method === 'PUT')
+      assert.equal(sent?.headers['fencing-token'], token)
       await lease.release().catch(() => undefined)
     }
   })

@@ -24,7 +24,7 @@ const LIMIT_MS = 60_000
 
 /** An API and a store, which outlast the proxy's restarts. */
 async function deploy(t: Lifetime, settings: Settings = {}, server?: SlowApi) {
-  const api = server ?? (await startSlowApi(t, 4))
+  const api = server ?? (await startSlowApi(t))
   const folder = await temporaryFolder(t)
   const seen = (event: string) => until(() => api.events().includes(event), event, LIMIT_MS)
   return {
@@ -113,9 +113,10 @@ describe('in front of real servers', { concurrency: true, skip: WITHOUT_SLOW_API
     assert.deepEqual(await site.takeOver(await site.start()), IN_ORDER)
   })
 
-  test('writes stay in order if one takes 8 s before and 8 s after its 202, with responseTimeout and settle at 10s', async (t) => {
+  test('writes stay in order through a gateway timeout, with responseTimeout and settle at 10s', async (t) => {
     const site = await deploy(t, { upstream: { responseTimeout: '10s' }, fence: { settle: '10s' } })
     const proxy = await site.start()
+    // The write takes 8 s before its response and 8 s after it, so only the sum of both settings is enough.
     await site.timeOutAtGateway(proxy, '8,8')
     assert.deepEqual(await site.takeOver(proxy), IN_ORDER)
   })

@@ -22,10 +22,10 @@ export interface SlowApi {
 }
 
 /**
- * Runs slow_api.py in gunicorn, behind nginx. Requests beyond `threads` wait in gunicorn's queue. For paths that
- * end in `/impatient`, nginx responds with 504 after a second.
+ * Runs slow_api.py in gunicorn, behind nginx. For paths that end in `/impatient`, nginx responds with 504
+ * after a second.
  */
-export async function startSlowApi(t: Lifetime, threads: number): Promise<SlowApi> {
+export async function startSlowApi(t: Lifetime): Promise<SlowApi> {
   const { folder, port, start, whenReady } = await prepareApi(t)
   const socket = `unix:${folder}/api.sock`
   const config = path.join(folder, 'nginx.conf')
@@ -50,7 +50,7 @@ export async function startSlowApi(t: Lifetime, threads: number): Promise<SlowAp
     }`,
   )
   start(NGINX, ['-c', config, '-p', folder, '-e', 'stderr'])
-  start(GUNICORN, [`--bind=${socket}`, `--threads=${threads}`, '--log-level=error', 'slow_api:app'])
+  start(GUNICORN, [`--bind=${socket}`, '--threads=4', '--log-level=error', 'slow_api:app'])
   return whenReady()
 }
 
