@@ -349,6 +349,9 @@ describe('repeat: once', () => {
     await cutOff
     assert.equal(await refused, 'unavailable')
     const second = await startProxy(t, upstream.url, overrides, {}, folder)
+    // Skips the wait for the aborted write, which lasts ten times responseTimeout.
+    const now = performance.now.bind(performance)
+    t.mock.method(performance, 'now', () => now() + 60_000)
     assert.equal(result(await write(second.port, 42)), 'accepted')
   })
 
