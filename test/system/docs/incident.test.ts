@@ -27,7 +27,7 @@ const DIAGNOSES: readonly (readonly [scope: string, verdict: RegExp, advice: Reg
   [
     '/jobs/202',
     /^worker-q has to wait .* a write of worker-p may still take effect/,
-    /^Wait \d+ min.* Then worker-q writes\./,
+    /^Wait 1 h \d+ min.* Then worker-q writes\./,
   ],
   ['/jobs/88', /^worker-m holds it for another .*, and was heard from /, /^Nothing\./],
 ]
