@@ -205,7 +205,8 @@ test('a write counts although many pages of the history are newer', async (t) =>
       history: (settings) => (history = WITHOUT_THREADS.history(settings)),
     },
   )
-  const sender = { requestId: 'id', remote: '10.0.0.1', method: 'PUT', path: '/jobs/18/state' }
+  const client = { remote: '10.0.0.1', client: undefined, traceId: undefined }
+  const sender = { ...client, requestId: 'id', method: 'PUT', path: '/jobs/18/state' }
   for (let i = 0; i < 2 * HISTORY_PAGE; i++) {
     it.pass(MINUTE)
     history?.note({ event: 'write', route: JOBS, scope: '/jobs/18' }, () => sender)
