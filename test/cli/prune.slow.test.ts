@@ -1,15 +1,14 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import type { FileSettings } from '../../src/config/config.ts'
 import { leased } from '../support/lease/asks.ts'
 import { readMetric, startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
-import { SHORT_WAITS, startProgram, type Started } from '../support/program.ts'
+import { SHORT_WAITS, startProgram, type Settings, type Started } from '../support/program.ts'
 import { assertCommand, runJob, stop } from '../support/cli/operator.ts'
 
 /** A stopped proxy, whose scope /jobs/17 has had two leases. */
 async function afterTwoJobs(t: TestContext) {
   const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
-  const start = (settings: Partial<FileSettings>) => startProgram(t, url, { folder, settings })
+  const start = (settings: Settings) => startProgram(t, url, { folder, settings })
   const stopped = await start({ leases: {} })
   const tokens = [await runJob(stopped), await runJob(stopped)] as const
   await stop(stopped)

@@ -7,7 +7,7 @@ import {
   MAX_SENDERS,
 } from '../../../src/diagnostics/records/refusal-table.ts'
 import { formatRecords, parseRecords } from '../../../src/diagnostics/records/stored.ts'
-import type { Records, StoredRecords } from '../../../src/diagnostics/records/types.ts'
+import type { StoredRecords } from '../../../src/diagnostics/records/types.ts'
 import { after, play, restart } from '../findings/story.ts'
 import { Recorded, TOKEN } from './recorded.ts'
 
