@@ -65,14 +65,14 @@ export async function assertOpensWhole(site: Site, fixture: string): Promise<voi
   const proxy = await site.start(CLI, { leases: {} }, clockOf(expected))
   assert.deepEqual(await marksOf(proxy), marks)
   assert.deepEqual((await getJson<ScopeView>(proxy, `/scopes${ONCE.path}`)).raisedBy, raisedBy)
+  // A crashed run with other scope names or another token source blocks all writes until it has settled.
+  await until(async () => (await proxy.scopes()).settlingMs === 0)
   if (held !== undefined)
     await assertLeaseGoesOn(proxy, held, held.token.includes('~') && !fixture.endsWith('-merged'))
   if (pruned !== undefined) {
     assert.equal(await resultOf(proxy, pruned.token, pruned.scope), 'stale')
     assert.equal((await leased(proxy.port, { scope: pruned.scope })).number, '2')
   }
-  // A run that has stored no scope names blocks all writes until its crash has settled.
-  await until(async () => (await proxy.scopes()).settlingMs === 0)
   await stop(proxy)
   await assertRefusesStale(site, fixture)
 }
