@@ -17,7 +17,8 @@ export function waitIfStoreIsLate(components: Components): void {
     const passedMs = clock.now() - startedAt
     // A distant store is only slow, and a cold start can make the first attempt time out.
     const wasAway = passedMs > FIRST_SESSION_MS && replica.status.hasEverFailed
-    const isLate = isFirst && (isShared ? wasAway : hasFailed)
+    // If another replica enforces already, this one only joins it.
+    const isLate = isFirst && (isShared ? wasAway && !replica.status.hasEnforcingPeer : hasFailed)
     isFirst = false
     const leftMs = settings.current.announced.settleMs - passedMs
     if (isLate && leftMs > 0) renames.awaitUnknownWrites(leftMs)

@@ -4,7 +4,7 @@
  */
 import type { Conditions } from '../base/conditions.ts'
 import { unique } from '../base/lists.ts'
-import { beginsToEnforce } from '../base/scope-naming.ts'
+import { mayBypass } from '../base/scope-naming.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
 import type { DrainCause, ScopeRenames } from '../core/fence/scope-renames.ts'
 import type { LiveSettings } from './settings.ts'
@@ -30,7 +30,7 @@ const UNFENCED_ELSEWHERE =
 /** Whether a session that this one waits for does not enforce the route. */
 export function isUnfencedElsewhere({ settings, replica }: Sources, route: string): boolean {
   const { announced } = settings.current
-  return replica.disputedNames.some((other) => beginsToEnforce(announced, other, route))
+  return replica.disputedNames.some((other) => mayBypass(other, announced, route))
 }
 
 /** Returns a function that logs a wait for unfenced writes at once. Call it after a reload. */
@@ -47,9 +47,16 @@ export function reportWaitingRoutes(sources: Sources, conditions: Conditions): (
       const list = routes.join(', ')
       if (list === reported) return
       reported = list
+      const settleMs = Math.ceil(replica.status.reportedSettlingMs) || undefined
       const details = { subject: message, cause: `${message}: ${list}` }
       if (routes.length === 0) conditions.clear('routesWaiting', message)
-      else conditions.raise('routesWaiting', { event: 'routes_waiting', routes }, message, details)
+      else
+        conditions.raise(
+          'routesWaiting',
+          { event: 'routes_waiting', routes, settleMs },
+          message,
+          details,
+        )
     }
     conditions.addCheck(check)
     replica.onSessionsChanged(check)

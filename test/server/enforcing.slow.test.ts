@@ -19,8 +19,6 @@ const IMPATIENT = { fence: { takeoverTimeout: '3s' } }
 /** The settings under which a write to a job is not fenced. */
 const UNFENCED: Record<string, Settings> = {
   'an observed write': OBSERVING,
-  'a write on a route with mode: pass': { routes: [{ ...JOBS, mode: 'pass' }] },
-  'a write without a route': { routes: [USERS], unmatchedWrites: 'pass' },
   'an observed write whose route changes too': { routes: [{ path: '/{all**}', mode: 'observe' }] },
   'an observed write whose method had its own route': {
     routes: [{ ...JOBS, methods: ['PUT'], mode: 'observe' }, JOBS],
@@ -137,7 +135,7 @@ describe('after a restart', { concurrency: 3 }, () => {
     await before.kill()
     const proxy = await start(ENFORCING)
     const refusal = problem(await write(proxy.port, 43, FENCED))
-    assert.match(String(refusal['detail']), /without fencing/)
+    assert.match(String(refusal['detail']), /without fencing.* Try again in \d+ s/)
     await until(() => /without fencing/.test(String(proxy.events('routes_waiting')[0]?.['msg'])))
     await assertLandsLast(api, proxy)
   })
@@ -159,13 +157,40 @@ describe('after a restart', { concurrency: 3 }, () => {
   test('a proxy that observes with other routes grants a lease at once', async (t) => {
     const { start } = await prepare(t, '60s')
     const before = await start({
-      routes: [{ ...USERS, mode: 'observe' }],
-      unmatchedWrites: 'pass',
+      routes: [{ path: '/{all**}', mode: 'observe' }],
       leases: {},
     })
     await request(before.port, { method: 'PUT', ...LATE.queued })
     await stop(before)
     const { port } = await start({ ...OBSERVING, leases: {} })
     assert.equal((await acquire(port, { scope: '/jobs/17' })).status, 201)
+  })
+})
+
+describe('a route with mode: pass', { concurrency: 3 }, () => {
+  const PASSING: Settings = { routes: [{ ...JOBS, mode: 'pass' }] }
+
+  for (const how of ['stop', 'crash'] as const) {
+    test(`causes no wait after a ${how}`, async (t) => {
+      const { start } = await prepare(t, '60s')
+      const before = await start(PASSING)
+      assert.equal((await request(before.port, { method: 'PUT', ...LATE.queued })).status, 202)
+      await (how === 'stop' ? stop(before) : before.kill())
+      const proxy = await start({ routes: [{ ...JOBS, mode: 'pass' }, USERS] })
+      assert.equal((await proxy.scopes()).settlingMs, 0)
+      assert.equal((await write(proxy.port, 1, { path: '/users/1' })).status, 200)
+    })
+  }
+
+  test('that a reload replaces gives its open write as the reason for the wait', async (t) => {
+    const { api, start } = await prepare(t, '60s')
+    const proxy = await start({ ...PASSING, ...IMPATIENT })
+    const passed = request(proxy.port, { method: 'PUT', ...LATE.held })
+    await until(() => api.held.length === 1)
+    await proxy.reload({ routes: [{ ...JOBS, scope: '/job/{job}' }] })
+    const refusal = problem(await write(proxy.port, 43, FENCED))
+    assert.match(String(refusal['detail']), /has begun to enforce/)
+    api.release()
+    assert.equal((await passed).status, 200)
   })
 })

@@ -70,6 +70,16 @@ describe('a proxy', { concurrency: true }, () => {
     assert.ok(performance.now() - startedAt >= WAIT_MS)
   })
 
+  test('does not wait if it joins a replica that enforces', async (t) => {
+    const { join } = replicasOf(t, (await startUpstream(t)).url, TIMES)
+    await join()
+    const backAt = performance.now() + FIRST_SESSION_MS + 1_500
+    const late = await join({}, () => {
+      if (performance.now() < backAt) throw new StoreError('it is away')
+    })
+    assert.equal(await refusalsAt(late.port), '')
+  })
+
   test('does not wait if its shared store was only slow', async (t) => {
     const { join } = replicasOf(t, (await startUpstream(t)).url, TIMES)
     const hasResponded = delay(FIRST_SESSION_MS + 500)

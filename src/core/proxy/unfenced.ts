@@ -74,7 +74,9 @@ export class Unfenced {
     const open = new UnfencedWrite(request, route, exchange, settings, this.#currentSettings)
     this.#openWrites.add(open)
     const facts = await exchange.ended
-    if (facts.final === undefined) this.#end(open, facts)
+    // An exempt write is not meant to be ordered, so it does not settle.
+    if (options.isExempt === true) this.#openWrites.end(open, 0)
+    else if (facts.final === undefined) this.#end(open, facts)
     else {
       facts.final
         .then((final) => {
