@@ -146,8 +146,9 @@ function begin(simulation: Simulation, req: IncomingMessage) {
 }
 
 /** How much of the time that it may take the API takes. */
-function drawShare({ isCalm, random }: Simulation): number {
-  if (isCalm) return 0
+function drawShare(simulation: Simulation): number {
+  const { random } = simulation
+  if (simulation.isCalm || simulation.uses('steadyApi', 0.9)) return 0
   return random.chance(0.1) ? 1 : random.pick([0.01, 0.01, 0.5, 1]) * (0.5 + random.fraction() / 2)
 }
 
@@ -169,7 +170,8 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
     checkUpload(simulation, req, limits, hasEndedIt)
   }
   const other = isUpload && random.chance(0.4) ? 'early' : random.pick(UNUSUAL)
-  const drawn = simulation.isCalm || random.chance(0.6) ? 'final' : other
+  const isFinal = simulation.isCalm || simulation.uses('steadyApi', 0.95) || random.chance(0.6)
+  const drawn = isFinal ? 'final' : other
   const isAnonymous = ANONYMOUS in req.headers
   const plan = isAnonymous ? 'early' : ((req.headers[PLAN] as Plan | undefined) ?? drawn)
   const refusal = isAnonymous ? 'challenge' : random.pick(['413', '401', 'challenge'])

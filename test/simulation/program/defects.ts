@@ -134,7 +134,7 @@ function limitWholeBodies(): void {
 }
 
 export const DEFECTS: Readonly<Record<string, Defect>> = {
-  'no-barrier': { builders: BROKEN['barrier off'] },
+  'no-barrier': { builders: BROKEN['barrier off'], breaks: 2 },
   'no-settling': { builders: BROKEN['settling off'] },
   'ends-with-client': { builders: BROKEN['slot released when the client disconnects'] },
   'final-202': { builders: BROKEN['no settling after a 202'] },
@@ -161,8 +161,11 @@ export const DEFECTS: Readonly<Record<string, Defect>> = {
   'short-settle': { builders: { barrier: (...args) => new SettlingTooBriefly(...args) } },
   'last-settle-at-stop': { builders: { barrier: (...args) => new RecordingLastSettle(...args) } },
   'new-ttl-forgotten': { store: forgettingNewTtl },
-  'early-commit': { patch: commitEarly, needs: ['slowStart', 'partition', 'staleWorker'] },
-  'unproven-read': { store: withoutProof, needs: ['leases', 'outdatedReads'] },
+  'early-commit': {
+    patch: commitEarly,
+    needs: ['slowStart', 'partition', 'staleWorker', 'steadyApi'],
+  },
+  'unproven-read': { store: withoutProof, needs: ['leases', 'outdatedReads', 'steadyApi'] },
   'floor-admits-its-token': { store: admittingTheFloor, isInPruning: true },
   'generation-in-known-scopes': {
     afterResume: 'DROP TABLE lowest_generation; DELETE FROM issue_floor; PRAGMA user_version = 6',

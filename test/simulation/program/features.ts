@@ -83,6 +83,8 @@ export const FEATURES = [
   'enforce',
   // Each start of a replica draws its own `sessionTtl`.
   'sessionTtls',
+  // The API seldom leaves a write unsettled, so scopes change hands more often.
+  'steadyApi',
 ] as const
 
 export type Feature = (typeof FEATURES)[number]
@@ -116,7 +118,7 @@ const NEEDS: Readonly<Partial<Record<Feature, Feature>>> = {
 }
 
 /** These take much time, or hide other faults. */
-const RARE: readonly Feature[] = ['flood', 'reset', 'resume', 'longCall', 'overdue']
+const RARE: readonly Feature[] = ['flood', 'reset', 'resume', 'longCall', 'overdue', 'steadyApi']
 
 export function drawFeatures(random: Random): ReadonlySet<Feature> {
   const drawn = new Set<Feature>([

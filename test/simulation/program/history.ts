@@ -126,6 +126,8 @@ async function play(simulation: Simulation): Promise<void> {
   if (simulation.uses('reset')) await resetWrongToken(simulation)
   if (simulation.uses('resume')) await resumeLostStore(simulation)
   await playFaults(simulation)
+  // The search for such a defect runs many histories, and the checks of progress would take most of its time.
+  if (simulation.defect.needs !== undefined) return
 
   trace.note(FAULT, 'the faults are over')
   simulation.isCalm = true
