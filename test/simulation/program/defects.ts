@@ -134,7 +134,7 @@ function limitWholeBodies(): void {
 }
 
 export const DEFECTS: Readonly<Record<string, Defect>> = {
-  'no-barrier': { builders: BROKEN['barrier off'], breaks: 2 },
+  'no-barrier': { builders: BROKEN['barrier off'] },
   'no-settling': { builders: BROKEN['settling off'] },
   'ends-with-client': { builders: BROKEN['slot released when the client disconnects'] },
   'final-202': { builders: BROKEN['no settling after a 202'] },

@@ -12,6 +12,7 @@ export const CASE_SEEDS = { replicas: 7, replicasWithLeases: 4, sqliteWithLeases
 
 /** Where the search for each of `DEFECTS` begins. The default is 1. */
 export const FOUND_DEFECTS: Readonly<Record<string, number>> = {
+  'no-barrier': 2,
   'ends-with-client': 2,
   'final-202': 2,
   'final-early-response': 11,
@@ -22,8 +23,8 @@ export const FOUND_DEFECTS: Readonly<Record<string, number>> = {
   'early-grant': 2,
   'settle-lost-at-stop': 4,
   'no-buffer': 6,
-  'whole-body-cut-off': 21,
-  'stale-read': 30,
+  'whole-body-cut-off': 3,
+  'stale-read': 6,
   'no-drift-margin': 27,
   'wall-clock': 5,
   'endless-response': 2,
