@@ -10,8 +10,8 @@
  * Then it saves the routes. Later starts and reloads compare with those, so they raise nothing
  * again, and do not undo a `reset` or a prune.
  */
+import { createHash } from 'node:crypto'
 import { within, type Clock } from '../base/clock.ts'
-import { formatDuration } from '../base/duration.ts'
 import { unique } from '../base/lists.ts'
 import type { Naming } from '../base/scope-naming.ts'
 import type { Config } from '../config/config.ts'
@@ -19,7 +19,7 @@ import type { Replica } from '../core/fence/replica/replica.ts'
 import type { Hold } from '../core/proxy/dependencies.ts'
 import type { LeasableScopes } from '../core/routing/leasable.ts'
 import { StoreError } from '../core/store/store.ts'
-import { HistoryError, type History } from '../diagnostics/history/history.ts'
+import { EndedHistoryError, HistoryError, type History } from '../diagnostics/history/history.ts'
 import { findRenamedScopes } from '../diagnostics/marks/renamed-scopes.ts'
 import {
   changedRoutes,
@@ -42,8 +42,14 @@ interface Dependencies extends RaiseDependencies {
   readonly clock: Clock
 }
 
-/** If one read of the history takes this long, with its retries, writes are no longer held. */
+/** If one search of the history takes this long, with its retries, writes are no longer held. */
 export const HISTORY_WAIT_MS = 30_000
+
+/** The same for loading the saved routes. It is short, because unchanged routes wait too. */
+const LOAD_WAIT_MS = 3_000
+
+/** Ends the name of the saved routes. The rest of it changes with the store's type or `listen`. */
+const SUFFIX = ' routes'
 
 const RETRY_MS = 500
 const POLL_MS = 50
@@ -52,8 +58,7 @@ export class MarkTransfer {
   readonly #dependencies: Dependencies
   readonly #saved: SavedState<SavedRoutes>
   readonly #unraised: UnraisedScopes
-  #isLoaded = false
-  /** The last routes whose scopes have their marks. */
+  /** The last routes whose scopes have their marks. Undefined until they are loaded. */
   #before: SavedRoutes | undefined
   /** Caches the enforcing routes of a configuration that differ from `#before`. */
   #held: { readonly config: Config; readonly labels: ReadonlySet<string> } | undefined
@@ -69,7 +74,7 @@ export class MarkTransfer {
 
   constructor(dependencies: Dependencies) {
     const { history, settings } = (this.#dependencies = dependencies)
-    this.#saved = new SavedState(history, `${stateNameOf(settings().config)} routes`, SAVED_ROUTES)
+    this.#saved = new SavedState(history, stateNameOf(settings().config) + SUFFIX, SAVED_ROUTES)
     this.#unraised = new UnraisedScopes(dependencies)
     // Such a history has no writes of earlier runs.
     if (history.records === undefined) this.#setBefore(nextSavedRoutes(undefined, settings(), 0))
@@ -83,9 +88,10 @@ export class MarkTransfer {
     const { replica, clock, settings } = this.#dependencies
     if (this.#isStoreFailing || !replica.isValid || this.#stopped.signal.aborted) return UNAVAILABLE
     return {
-      whenReleased: () => within(clock, settings().fence.commitTimeoutMs, this.#woken),
+      whenReleased: (limitMs) =>
+        within(clock, Math.min(limitMs, settings().fence.commitTimeoutMs), this.#woken),
       refusal: 'unavailable',
-      detail: this.#isLoaded ? RAISING : LOADING,
+      detail: this.#before === undefined ? LOADING : RAISING,
     }
   }
 
@@ -120,33 +126,46 @@ export class MarkTransfer {
   }
 
   async #transfer(settings: Snapshot, announce: () => Promise<void>): Promise<void> {
-    if (!this.#isLoaded) this.#setBefore(await this.#fromHistory(() => this.#saved.load()))
-    const next = nextSavedRoutes(this.#before, settings, Date.now())
-    const renames = await this.#findRenames(settings, next)
-    if (renames.length > 0) await this.#raise(renames)
+    const before = this.#before ?? (await this.#load(settings))
+    const next = nextSavedRoutes(before, settings, Date.now())
+    const renames = await this.#findRenames(settings, before, next)
+    const change = idOfChange(before, next)
+    if (renames.length > 0) await this.#raise(renames, change)
     const announced = announce()
     this.#wakeAll()
     if (renames.length > 0) {
       await announced
       // If a reload comes first, its transfer begins again from the same earlier routes.
       if (!(await this.#whenAgreed(settings, renames))) return
-      next.unraised.push(...listUnraised(await this.#raise(renames), Date.now()))
+      next.unraised.push(...listUnraised(await this.#raise(renames, change), Date.now()))
     }
     this.#saved.save(next)
     this.#unraised.report(next.unraised)
-    this.#isHistoryLost = false
     this.#dependencies.conditions.clear('renamesUnchecked')
     this.#setBefore(next)
   }
 
-  async #findRenames(settings: Snapshot, next: SavedRoutes): Promise<Rename[]> {
+  /** If no routes were saved, nothing shows a rename, so the present ones count as unchanged. */
+  async #load(settings: Snapshot): Promise<SavedRoutes> {
+    const saved = await this.#fromHistory(LOAD_WAIT_MS, () => this.#saved.load(SUFFIX))
+    const before = saved ?? nextSavedRoutes(undefined, settings, 0)
+    this.#setBefore(before)
+    return before
+  }
+
+  async #findRenames(
+    settings: Snapshot,
+    before: SavedRoutes,
+    next: SavedRoutes,
+  ): Promise<Rename[]> {
     const { history, clock } = this.#dependencies
-    const labels = changedRoutes(this.#before, settings)
+    const labels = changedRoutes(before, settings)
     if (labels.size === 0) return []
     // The last write is added to the history just after it has ended.
     await new Promise<void>((resolve) => clock.afterReading(resolve))
-    const find: History['find'] = (query) => this.#fromHistory(() => history.find(query))
-    return findRenamedScopes({ find, settings, labels, before: this.#before, next })
+    const find: History['find'] = (query) =>
+      this.#fromHistory(HISTORY_WAIT_MS, () => history.find(query))
+    return findRenamedScopes({ find, settings, labels, before, next })
   }
 
   /** Resolves to true when no other session uses the old names, or to false after a reload. */
@@ -161,10 +180,10 @@ export class MarkTransfer {
   }
 
   /** Retries until the store has recorded every raise. */
-  async #raise(renames: readonly Rename[]): Promise<MarkedRename[]> {
+  async #raise(renames: readonly Rename[], change: string): Promise<MarkedRename[]> {
     for (;;) {
       try {
-        const marked = await raiseRenamed(this.#dependencies, renames, this.#stopped.signal)
+        const marked = await raiseRenamed(this.#dependencies, renames, change, this.#stopped.signal)
         this.#isStoreFailing = false
         if (!this.#stopped.signal.aborted) return marked
       } catch (error) {
@@ -176,10 +195,10 @@ export class MarkTransfer {
     }
   }
 
-  /** Retries until `read` succeeds. If that takes too long, the holds end meanwhile. */
-  async #fromHistory<T>(read: () => Promise<T>): Promise<T> {
+  /** Retries until `read` succeeds. If that takes `limitMs`, the holds end meanwhile. */
+  async #fromHistory<T>(limitMs: number, read: () => Promise<T>): Promise<T> {
     let why = 'it does not respond'
-    const cancel = this.#after(HISTORY_WAIT_MS, () => this.#stopHolding(why))
+    const cancel = this.#after(limitMs, () => this.#stopHolding(why))
     for (;;) {
       try {
         const result = await read()
@@ -188,6 +207,7 @@ export class MarkTransfer {
       } catch (error) {
         if (!(error instanceof HistoryError)) throw error
         why = error.message
+        if (error instanceof EndedHistoryError) this.#stopHolding(why)
         await this.#pause(RETRY_MS)
       }
     }
@@ -195,13 +215,14 @@ export class MarkTransfer {
 
   #stopHolding(why: string): void {
     const { conditions, settings } = this.#dependencies
+    if (this.#isHistoryLost || this.#stopped.signal.aborted) return
     if (settings().config.leases !== undefined) return
     this.#isHistoryLost = true
     this.#wakeAll()
     conditions.raise(
       'renamesUnchecked',
       { event: 'history_warning' },
-      `the history has been unreadable for ${formatDuration(HISTORY_WAIT_MS)} (${why}), so writes no longer wait for it. If a change of the routes has renamed scopes, stale tokens can pass there`,
+      `the history cannot be read (${why}), so writes no longer wait for it. If a change of the routes has renamed scopes, stale tokens can pass there`,
     )
   }
 
@@ -215,8 +236,8 @@ export class MarkTransfer {
     return this.#held.labels
   }
 
-  #setBefore(before: SavedRoutes | undefined): void {
-    this.#isLoaded = true
+  #setBefore(before: SavedRoutes): void {
+    this.#isHistoryLost = false
     this.#before = before
     this.#held = undefined
     this.#wakeAll()
@@ -245,6 +266,11 @@ export class MarkTransfer {
     this.#timers.add(cancel)
     return cancel
   }
+}
+
+function idOfChange(before: SavedRoutes, next: SavedRoutes): string {
+  const names = JSON.stringify([before.names, next.names])
+  return createHash('sha256').update(names).digest('base64url').slice(0, 12)
 }
 
 const LOADING =

@@ -1,11 +1,11 @@
 /** Raises renamed scopes to the marks of their old scopes, and reports that. */
 import type { Conditions } from '../base/conditions.ts'
 import { unique } from '../base/lists.ts'
-import { formatToken, type Token } from '../base/token.ts'
+import { formatToken, parseToken, type Token } from '../base/token.ts'
 import type { Fence } from '../core/fence/fence.ts'
-import { raisedByHand } from '../core/store/metadata.ts'
+import { parseRename, raisedByRename } from '../core/store/metadata.ts'
 import { batches } from '../core/store/pages.ts'
-import type { Store } from '../core/store/store.ts'
+import type { MarkRow, Store } from '../core/store/store.ts'
 import { findTooLow, READS_AT_ONCE } from '../diagnostics/marks/low-marks.ts'
 import type { MarkedRename, Rename } from '../diagnostics/routes/rename.ts'
 
@@ -20,26 +20,28 @@ type Target = MarkedRename & { readonly scope: string }
 /** How many scopes are raised at a time, so that the commits of other routes are not delayed. */
 const RAISES_AT_ONCE = 100
 
-const RAISER = raisedByHand('a change of the routes')
-
 const IF_LOCKED_OUT =
   'If a current owner now gets 409, because its lock has a counter of its own, move it to a new generation; see "Changing scope names" in the manual'
 
 /**
  * Returns the renames whose old scope has a mark. Rejects with a `StoreError`, and can then be
- * called again. After `signal`, it raises no further scope.
+ * called again. After `signal`, it raises no further scope. `change` identifies the change of the
+ * routes, and is the same at every replica.
  */
 export async function raiseRenamed(
   dependencies: RaiseDependencies,
   renames: readonly Rename[],
+  change: string,
   signal: AbortSignal,
 ): Promise<MarkedRename[]> {
   const { store, conditions } = dependencies
-  const marked = await readOldMarks(store, renames)
+  const marked = await readOldMarks(store, renames, change)
   const low = await findTooLow(store, targetsOf(marked))
   const raised: Target[] = []
-  const raiseOne = async (target: Target) => {
-    if (!signal.aborted && (await raise(dependencies, target))) raised.push(target)
+  const raiseOne = async ({ stored, ...target }: (typeof low)[number]) => {
+    const was = markBefore(change, stored)
+    const by = raisedByRename(change, was === undefined ? undefined : formatToken(was))
+    if (!signal.aborted && (await raise(dependencies, target, by))) raised.push(target)
   }
   try {
     for (const batch of batches(low, RAISES_AT_ONCE)) await Promise.all(batch.map(raiseOne))
@@ -49,9 +51,23 @@ export async function raiseRenamed(
   return marked
 }
 
-async function readOldMarks(store: Store, renames: readonly Rename[]): Promise<MarkedRename[]> {
+/**
+ * One change can give a route the name that another route had. The mark that this name receives
+ * then must not be passed on.
+ */
+function markBefore(change: string, row: MarkRow | undefined): Token | undefined {
+  const raised = parseRename(row?.raisedBy, change)
+  return raised === undefined ? row?.mark : parseToken(raised.was ?? '')
+}
+
+async function readOldMarks(
+  store: Store,
+  renames: readonly Rename[],
+  change: string,
+): Promise<MarkedRename[]> {
   const marks = new Map<string, Token | undefined>()
-  const read = async (scope: string) => marks.set(scope, (await store.read(scope))?.mark)
+  const read = async (scope: string) =>
+    marks.set(scope, markBefore(change, await store.read(scope)))
   for (const batch of batches(unique(renames.map(({ from }) => from)), READS_AT_ONCE))
     await Promise.all(batch.map(read))
   // If a prune has deleted the old mark, its floor applies instead.
@@ -76,8 +92,9 @@ function targetsOf(marked: readonly MarkedRename[]): Target[] {
 async function raise(
   { fence, conditions }: RaiseDependencies,
   { scope, token, from: oldScope, route }: Target,
+  by: string,
 ): Promise<boolean> {
-  const { token: mark, from } = await fence.raise(scope, token, RAISER)
+  const { token: mark, from } = await fence.raise(scope, token, by)
   if (mark !== token || from === token) return false
   conditions.log.info(
     {

@@ -120,14 +120,137 @@ const LATER_CHANGES = [
   NEW_NAMES,
 ]
 
-test('no later start or change undoes a reset', async (t) => {
-  const it = await afterWrites(t)
+/** Runs a command in a process of its own, and returns its output. */
+async function runCommand(t: TestContext, { data }: Stage, line: string): Promise<string> {
+  const file = `${await temporaryFolder(t)}/config.json`
+  await writeFile(file, JSON.stringify({ data }))
+  const args = [CLI, ...line.split(' '), '--config', file]
+  return (await promisify(execFile)(process.execPath, args)).stdout
+}
+
+/** Job 17 has been renamed to `NEW_NAMES`, and then reset from 42 to 5. */
+async function afterReset(t: TestContext) {
+  const today = Date.now()
+  const it = await stage(t)
+  // The command has the real date, and deletes the entries that have expired by then.
+  it.pass(Math.max(0, today - Date.now()))
+  await it.send('PUT /jobs/17/state', 42)
+  await it.send('PUT /jobs/18/state', 7)
   await it.reload(NEW_NAMES)
   await assertMark(it, 'PUT /jobs/17/state', 42)
-  const file = `${await temporaryFolder(t)}/config.json`
-  await writeFile(file, JSON.stringify({ data: it.data }))
-  const args = [CLI, 'reset', 'job-17', '5', '--yes', '--config', file]
-  await it.restart(NEW_NAMES, {}, () => promisify(execFile)(process.execPath, args))
+  await it.restart(NEW_NAMES, {}, () => runCommand(t, it, 'reset job-17 5 --yes'))
+  return it
+}
+
+/** Runs SQL on the history of a stopped proxy, and fails unless it changes a row. */
+function editHistory(it: Stage, sql: string): Promise<void> {
+  const db = retain(new Database(`${it.data}/history.db`))
+  const { changes } = db.prepare(sql).run()
+  db.close()
+  assert.ok(changes > 0)
+  return Promise.resolve()
+}
+
+const UNFENCED = {
+  passes: named('job-{job}', { mode: 'pass', scope: undefined }),
+  'is removed': { routes: [{ path: '/files/{name}' }] },
+}
+
+for (const [what, settings] of Object.entries(UNFENCED)) {
+  test(`while a route ${what}, its scopes keep their last marks`, async (t) => {
+    const it = await afterReset(t)
+    await it.restart(settings)
+    await it.restart(NEW_NAMES)
+    await assertMark(it, 'PUT /jobs/17/state', 5)
+    await it.restart(settings)
+    await it.restart(named('task-{job}'))
+    await assertMark(it, 'PUT /jobs/17/state', 5)
+    await assertMark(it, 'PUT /jobs/18/state', 7)
+  })
+}
+
+test('without saved routes, nothing is raised', async (t) => {
+  const it = await afterReset(t)
+  await it.restart(NEW_NAMES, {}, () => editHistory(it, 'DELETE FROM records'))
+  await assertMark(it, 'PUT /jobs/17/state', 5)
+})
+
+test('routes that were saved under another address count, and only once', async (t) => {
+  const it = await afterReset(t)
+  const move = (from: string, to: string) =>
+    editHistory(it, `UPDATE records SET name = '${to} routes' WHERE name = '${from} routes'`)
+  await it.restart(named('task-{job}'), {}, () => move('sqlite', '10.0.0.9:8080'))
+  await assertMark(it, 'PUT /jobs/17/state', 5)
+  // This fails if that address still has its outdated routes.
+  await it.restart(named('task-{job}'), {}, () => move('sqlite', '10.0.0.9:8080'))
+})
+
+test('a new scope that was pruned is not raised again', async (t) => {
+  const today = Date.now()
+  const logs = { path: '/logs/{job:int}', scope: '/jobs/{job}' }
+  const it = await stage(t, { routes: [{ path: JOBS }, logs] })
+  it.pass(Math.max(0, today - 2 * HOUR - Date.now()))
+  await it.send('PUT /jobs/18/state', 7)
+  await it.reload({ routes: [...NEW_NAMES.routes, logs] })
+  await it.send('PUT /jobs/18/state', 7)
+  await it.restart({ routes: [...NEW_NAMES.routes, logs] })
+  it.pass(2 * HOUR - MINUTE)
+  // The old scope rises above the floor that the prune leaves.
+  await it.send('PUT /logs/18', 900)
+  await it.send('PUT /jobs/19/state', 100)
+  assert.match(await runCommand(t, it, 'prune job-18 --unused-for 1h --below 8'), /Pruned 1 of 1/)
+  for (const { routes } of LATER_CHANGES) {
+    await it.restart({ routes: [...routes, logs] })
+    await it.send('PUT /jobs/19/state', 100)
+  }
+  assert.equal((await it.send('PUT /jobs/18/state', 8)).status, 200)
+})
+
+test('a name that passes to another route in the same edit keeps its own mark apart', async (t) => {
+  const scopes = (deploys: string, logs: string) => ({
+    routes: [
+      { path: '/deploys/{id:int}', scope: `${deploys}-{id}` },
+      { path: '/logs/{id:int}', scope: `${logs}-{id}` },
+    ],
+  })
+  const it = await stage(t, scopes('deploy', 'job'))
+  await it.send('PUT /deploys/1', 900)
+  await it.send('PUT /logs/1', 5)
+  await it.reload(scopes('job', 'log'))
+  await assertMark(it, 'PUT /logs/1', 5)
+  // No write has used the mark of job-1 since its raise.
+  await it.reload(scopes('release', 'log'))
+  await assertMark(it, 'PUT /deploys/1', 900)
+})
+
+test('writes that were fenced count after a time of observing, and observed ones do not', async (t) => {
+  const it = await afterWrites(t)
+  await it.reload({ routes: [{ path: JOBS, mode: 'observe' }] })
+  await it.restart({ routes: [{ path: JOBS, mode: 'observe' }] })
+  await it.send('PUT /jobs/19/state', 900)
+  await it.reload(NEW_NAMES)
+  await assertMark(it, 'PUT /jobs/17/state', 42)
+  assert.equal((await it.send('PUT /jobs/19/state', 1)).status, 200)
+})
+
+test('the Destination of a MOVE is reported, unless another write shows its new scope', async (t) => {
+  const it = await stage(t)
+  const move = (to: number, token: number) =>
+    it.send('MOVE /jobs/18/x', `7, ${token}`, undefined, {
+      headers: { 'Fencing-Token-Scope': `/jobs/18, /jobs/${to}`, Destination: `/jobs/${to}/y` },
+    })
+  assert.equal((await move(19, 42)).status, 200)
+  assert.equal((await move(20, 50)).status, 200)
+  it.pass(MINUTE)
+  await it.send('PUT /jobs/20/y', 50)
+  await it.reload(NEW_NAMES)
+  await assertMark(it, 'PUT /jobs/18/x', 7)
+  await expectConditions(it, UNRAISED, RAISED)
+  assert.match((await it.run('status')).text, /below\s+42,\s+the\s+mark\s+of\s+\/jobs\/19/)
+})
+
+test('no later start or change undoes a reset', async (t) => {
+  const it = await afterReset(t)
   for (const settings of LATER_CHANGES) {
     await it.restart(settings)
     assert.equal((await it.send('PUT /jobs/17/state', 5)).status, 200)
@@ -218,18 +341,10 @@ test('a write counts although many pages of the history are newer', async (t) =>
 test('a rename together with the upgrade from 1.0.4 keeps the marks', async (t) => {
   const it = await afterWrites(t)
   it.pass(48 * HOUR)
-  await it.restart(NEW_NAMES, {}, () => {
-    const db = retain(new Database(`${it.data}/history.db`))
-    const { changes } = db
-      .prepare(
-        `UPDATE records SET json = json_set(json_remove(json, '$.routes', '$.unraised'), '$.renamedAt', 0)
-         WHERE name = 'sqlite routes'`,
-      )
-      .run()
-    db.close()
-    assert.equal(changes, 1)
-    return Promise.resolve()
-  })
+  const downgrade = `UPDATE records SET json = json_set(
+    json_remove(json, '$.routes', '$.earlier', '$.enforcedUntil', '$.unraised'), '$.renamedAt', 0
+  ) WHERE name = 'sqlite routes'`
+  await it.restart(NEW_NAMES, {}, () => editHistory(it, downgrade))
   await assertMark(it, 'PUT /jobs/17/state', 42)
 })
 
@@ -318,6 +433,64 @@ test('unchanged routes, and a further declared name, need no search of the histo
     state.fails = true
   }
   assert.equal(state.failures, 0)
+})
+
+test('an added route needs no search of the history', async (t) => {
+  const { state, builders } = fragileHistory()
+  const it = await afterWrites(t, {}, builders)
+  state.fails = true
+  await it.reload({ routes: [{ path: JOBS }, { path: '/files/{name}' }] })
+  assert.equal((await it.send('PUT /files/a', 1)).status, 200)
+  assert.equal(state.failures, 0)
+})
+
+test('unchanged routes do not wait for a history that another process has locked', async (t) => {
+  const it = await afterWrites(t)
+  const db = retain(new Database(`${it.data}/history.db`))
+  t.after(() => db.close())
+  await it.restart({}, {}, () => Promise.resolve(db.exec('BEGIN IMMEDIATE')))
+  await assertMark(it, 'PUT /jobs/17/state', 42)
+  assert.ok(!it.log.some(({ msg }) => String(msg).includes('no longer wait')))
+})
+
+/** A history whose records never load, on a disk that hangs. */
+const HANGING: Builders['history'] = (settings) => {
+  const real = WITHOUT_THREADS.history(settings)
+  return Object.assign(real, { records: { ...real.records, load: () => new Promise(() => 0) } })
+}
+
+test('at a start, writes wait only briefly for a history that hangs', async (t) => {
+  const it = await stage(t, {}, {}, { history: HANGING })
+  const began = performance.now()
+  assert.equal((await it.send('PUT /jobs/17/state', 42)).status, 200)
+  assert.ok(performance.now() - began < HISTORY_WAIT_MS / 3)
+})
+
+test('writes do not wait for a history that has ended', async (t) => {
+  const history: Builders['history'] = (settings) => {
+    const real = WITHOUT_THREADS.history(settings)
+    void real.close()
+    return real
+  }
+  const it = await stage(t, {}, {}, { history })
+  const began = performance.now()
+  assert.equal((await it.send('PUT /jobs/17/state', 42)).status, 200)
+  assert.ok(performance.now() - began < 2_000)
+})
+
+test('Prefer: wait and a stop end the wait for the history', async (t) => {
+  const { state, builders } = fragileHistory()
+  const it = await afterWrites(t, {}, builders)
+  state.fails = true
+  await it.restart(NEW_NAMES)
+  const began = performance.now()
+  const held = it.send('PUT /jobs/17/state', 42)
+  await until(() => state.failures > 1)
+  const headers = { ...naming('job-17').headers, 'Fencing-Claim': '?1', Prefer: 'wait=0' }
+  assert.equal((await it.send('GET /jobs/17', 42, undefined, { headers })).status, 503)
+  await it.restart(NEW_NAMES)
+  assert.equal((await held).status, 503)
+  assert.ok(performance.now() - began < 4_000)
 })
 
 for (const how of ['restart', 'reload'] as const) {

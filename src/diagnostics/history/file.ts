@@ -106,8 +106,8 @@ export class HistoryFile {
     return this.#table.find(query)
   }
 
-  loadRecords(name: string): string | undefined {
-    return this.#table.records.load(name)
+  loadRecords(name: string, suffix: string | undefined): string | undefined {
+    return this.#table.records.load(name, suffix)
   }
 
   saveRecords(name: string, text: string): void {
@@ -274,8 +274,8 @@ function setUp(db: Database.Database): void {
   try {
     const tables = db.prepare<[], number>('SELECT count(*) FROM sqlite_schema').pluck().get() ?? 0
     if (tables > 0) checkOwner(db)
-    // Takes effect only before the first table is created.
-    db.pragma('auto_vacuum = INCREMENTAL')
+    // Takes effect only before the first table is created, and needs the write lock.
+    else db.pragma('auto_vacuum = INCREMENTAL')
     db.pragma('journal_mode = WAL')
     // A power failure may cost the latest entries. A crash of the process costs none that was
     // written.

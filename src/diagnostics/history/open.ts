@@ -3,6 +3,7 @@ import { monotonicClock, resultWithin, within } from '../../base/clock.ts'
 import type { Sender } from '../../base/sender.ts'
 import type { Limits, Warned } from './file.ts'
 import {
+  EndedHistoryError,
   HistoryError,
   SlowHistoryError,
   type NewEvent,
@@ -55,7 +56,7 @@ interface Waiting {
 
 class SqliteHistory implements History {
   readonly records: RecordFile = {
-    load: (name) => this.#ask('load', name),
+    load: (name, suffix) => this.#ask('load', { name, suffix }),
     save: (name, text) => this.#ask('save', { name, text }),
   }
   readonly #tally = new Tally()
@@ -219,7 +220,7 @@ class SqliteHistory implements History {
   }
 
   #end(why: string): void {
-    this.#ended ??= new HistoryError(why)
+    this.#ended ??= new EndedHistoryError(why)
     clearTimeout(this.#timer)
     for (const { reject } of this.#waiting.splice(0)) reject(this.#ended)
   }

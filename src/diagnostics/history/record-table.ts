@@ -24,19 +24,25 @@ export class RecordTable {
   readonly #db: Database
   /** What this process has saved, by name. */
   readonly #own = new Map<string, { readonly json: string; savedAt: number }>()
+  /** By name: the row that was loaded in its place. */
+  readonly #replaced = new Map<string, string>()
 
   constructor(db: Database) {
     this.#db = db
   }
 
-  /** Only reads, so it also works on a full disk. */
-  load(name: string): string | undefined {
+  /** See `RecordFile`. Only reads, so it also works on a full disk. */
+  load(name: string, suffix: string | undefined): string | undefined {
     const table = this.#db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'records'").get()
     if (table === undefined) return undefined
-    return this.#db
-      .prepare<[string], string>('SELECT json FROM records WHERE name = ?')
-      .pluck()
-      .get(name)
+    const row = this.#db
+      .prepare<object, { name: string; json: string }>(
+        `SELECT name, json FROM records WHERE name = :name OR name GLOB '*' || :suffix
+         ORDER BY name = :name DESC, savedAt DESC LIMIT 1`,
+      )
+      .get({ name, suffix: suffix ?? null })
+    if (row !== undefined && row.name !== name) this.#replaced.set(name, row.name)
+    return row?.json
   }
 
   save(name: string, json: string, now: number, keptSince: number): void {
@@ -45,10 +51,12 @@ export class RecordTable {
     const due = [...this.#own].filter(([, { savedAt }]) => now - savedAt >= RENEW_AFTER_MS)
     db.transaction(() => {
       db.exec(NEW_TABLE)
-      db.prepare('DELETE FROM records WHERE savedAt < ?').run(keptSince)
+      const remove = db.prepare('DELETE FROM records WHERE savedAt < ? OR name = ?')
+      remove.run(keptSince, this.#replaced.get(name) ?? null)
       const put = db.prepare('INSERT OR REPLACE INTO records VALUES (?, ?, ?)')
       for (const [dueName, row] of due) put.run(dueName, now, row.json)
     }).immediate()
+    this.#replaced.delete(name)
     for (const [, row] of due) row.savedAt = now
   }
 }

@@ -2,7 +2,6 @@
  * Finds the scopes that a change of the routes has renamed, by routing the writes in the history
  * again. So a change that keeps the names, such as a new route, finds nothing.
  */
-import { NIGHTLY_MS } from '../../base/duration.ts'
 import { READS } from '../../config/config.ts'
 import { LeasableScopes } from '../../core/routing/leasable.ts'
 import type { History, HistoryEntry } from '../history/history.ts'
@@ -20,7 +19,7 @@ interface Search {
   /** Only the writes that now have one of these routes count. */
   readonly labels: ReadonlySet<string>
   /** What was saved for the earlier settings, and what will be saved for `settings`. */
-  readonly before: SavedRoutes | undefined
+  readonly before: SavedRoutes
   readonly next: SavedRoutes
 }
 
@@ -29,31 +28,43 @@ export async function findRenamedScopes(search: Search): Promise<Rename[]> {
   const { find, settings, labels, before, next } = search
   const { routes } = settings
   const scopes = new LeasableScopes(() => routes)
-  const change = { before: before && compileSavedRoutes(before), routes, scopes }
-  // If nothing was saved, it is unknown which writes were only observed, and which renames are
-  // long past. So only the recent writes count.
-  const since = before === undefined ? Math.max(0, Date.now() - NIGHTLY_MS) : next.since
+  const compile = (saved: SavedRoutes['routes']) =>
+    saved && compileSavedRoutes(saved, before.tokenHeader)
+  const old = compile(before.routes)
+  const earlier = before.earlier.flatMap((saved) => compile(saved) ?? [])
+  const scopesBefore = old && new LeasableScopes(() => old)
+  const change = { before: old, earlier, scopesBefore, routes, scopes }
+  const { since } = next
   const found = new Map<string, Rename>()
   let end: number | undefined = Number.MAX_SAFE_INTEGER
   while (end !== undefined) {
     const page = await find({ events: OF_WRITES, since, before: end, limit: HISTORY_PAGE })
-    const writes = page.flatMap((entry) => writeOf(entry, next) ?? [])
-    for (const rename of writes.flatMap((write) => findRenames(change, write))) {
+    // A busy path has an entry in every minute.
+    const writes = new Map<string, RecordedWrite>()
+    for (const write of page.flatMap((entry) => writeOf(entry, next) ?? []))
+      writes.set(JSON.stringify(write), write)
+    for (const rename of [...writes.values()].flatMap((write) => findRenames(change, write))) {
       const { route, from, to } = rename
       if (labels.has(route.label)) found.set(JSON.stringify([route.label, from, to]), rename)
     }
     end = nextPageBefore(page, end)
   }
-  return [...found.values()]
+  // The Destination of a MOVE needs no report if another write shows its new scope.
+  const renames = [...found.values()]
+  const keyOf = ({ route, from }: Rename) => JSON.stringify([route.label, from])
+  const known = new Set(renames.filter(({ to }) => to !== undefined).map(keyOf))
+  return renames.filter((rename) => rename.to !== undefined || !known.has(keyOf(rename)))
 }
 
-function writeOf(entry: HistoryEntry, { observedUntil }: SavedRoutes): RecordedWrite | undefined {
-  const { event, route = '', scope, method, path, until } = entry
+function writeOf(entry: HistoryEntry, saved: SavedRoutes): RecordedWrite | undefined {
+  const { event, route = '', scope, method, path, at, until } = entry
   if (scope === undefined || method === undefined || path === undefined) return undefined
   // The path of a read or a claim says nothing about its scope.
   if (event === 'takeover' && READS.has(method)) return undefined
   // Skips a path that was truncated, or in which `readablePath` has masked a lease id.
   if (path.length >= MAX_SENDER || path.includes('…')) return undefined
-  const wasObserved = Date.parse(until) <= (observedUntil[route] ?? 0)
-  return { method, path, scope, wasObserved, mayBeRead: event === 'takeover' }
+  const wasObserved =
+    Date.parse(at) > (saved.enforcedUntil[route] ?? 0) &&
+    Date.parse(until) <= (saved.observedUntil[route] ?? 0)
+  return { label: route, method, path, scope, wasObserved, mayBeRead: event === 'takeover' }
 }

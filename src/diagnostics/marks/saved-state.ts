@@ -24,10 +24,13 @@ export class SavedState<T extends object> {
     this.#schema = schema
   }
 
-  /** Undefined if no value was saved, or if it is damaged. Rejects with a `HistoryError`. */
-  async load(): Promise<T | undefined> {
+  /**
+   * Undefined if no value was saved, or if it is damaged. Rejects with a `HistoryError`. See
+   * `RecordFile` for `suffix`.
+   */
+  async load(suffix?: string): Promise<T | undefined> {
     if (this.#value !== undefined) return this.#value
-    const text = await this.#history.records?.load(this.#name)
+    const text = await this.#history.records?.load(this.#name, suffix)
     try {
       return text === undefined ? undefined : this.#schema.parse(JSON.parse(text))
     } catch {

@@ -75,9 +75,9 @@ export class UnraisedScopes {
     conditions.raise(
       'scopesRenamed',
       { event: 'scopes_renamed', routes: unraised.map(({ route }) => route) },
-      'these routes now take their scopes from a header or the query, so the proxy cannot raise the new scopes, and stale tokens can pass again; "fencing-proxy status" says what to do',
+      'these routes have new scopes that depend on a header or the query, so the proxy cannot raise them, and stale tokens can pass again; "fencing-proxy status" says what to do',
       {
-        cause: `the route ${first.route} now takes its scopes from a header or the query, which the history does not keep. So the proxy cannot raise them, and tokens below ${first.token}, the mark of ${first.from}, can pass`,
+        cause: `the route ${first.route} has new scopes that depend on the query or on a header, such as the Destination of a MOVE, which the history does not keep. So the proxy cannot raise them, and tokens below ${first.token}, the mark of ${first.from}, can pass`,
         since: first.at,
         ...(isLogged && { write: ALREADY_LOGGED }),
       },

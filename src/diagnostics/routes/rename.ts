@@ -23,6 +23,10 @@ export interface MarkedRename extends Rename {
 export interface RouteChange {
   /** Undefined if the earlier routes are unknown. */
   readonly before: Routes | undefined
+  /** The scopes of `before`. */
+  readonly scopesBefore: LeasableScopes | undefined
+  /** The versions before that, newest first. */
+  readonly earlier: readonly Routes[]
   readonly routes: Routes
   /** The scopes of `routes`. */
   readonly scopes: LeasableScopes
@@ -30,6 +34,8 @@ export interface RouteChange {
 
 /** A request in the history. It may be older than the earlier routes. */
 export interface RecordedWrite {
+  /** The label that its route had. */
+  readonly label: string
   readonly method: string
   readonly path: string
   readonly scope: string
@@ -55,15 +61,38 @@ const TWO_SCOPES = ['MOVE', 'COPY']
  */
 export function findRenames(change: RouteChange, write: RecordedWrite): Rename[] {
   const now = match(change.routes, write)
-  const was = change.before && match(change.before, write)
-  if (now === undefined || !wasProtected(change, write, was)) return []
+  if (now === undefined) return []
   const { route } = now
+  const was = lastMatch(change, write)
+  const renames = findRenamedDestination(change, write, was, route)
+  if (!wasProtected(change, write, was)) return renames
   const from = was?.scope ?? write.scope
   const name = (was && declaredScope(was.route.declared, write.scope)) ?? from
   const respelled = declaredScope(route.declared, name) ?? name
-  const renames: Rename[] = respelled === name ? [] : [{ route, from: name, to: respelled }]
+  if (respelled !== name) renames.push({ route, from: name, to: respelled })
   if (hasNewScope(change, from, was, now)) renames.push({ route, from, to: now.scope })
   return renames
+}
+
+/** The write's match in the last routes that gave it a scope. */
+function lastMatch({ before, earlier }: RouteChange, write: RecordedWrite): Match | undefined {
+  let was = before && match(before, write)
+  if (!write.mayBeRead) for (const routes of earlier) was ??= match(routes, write)
+  return was
+}
+
+/** Finds a recorded scope that the Destination of a MOVE or COPY had, and that no longer exists. */
+function findRenamedDestination(
+  { routes, scopes, scopesBefore }: RouteChange,
+  { label, method, scope, wasObserved }: RecordedWrite,
+  was: Match | undefined,
+  ofSource: CompiledRoute,
+): Rename[] {
+  if (!TWO_SCOPES.includes(method) || wasObserved || scope === was?.scope) return []
+  const didExist = scopesBefore === undefined || scopesBefore.named(scope) !== undefined
+  if (!didExist || scopes.named(scope) !== undefined) return []
+  const route = routes.all.find((one) => one.label === label) ?? ofSource
+  return [{ route, from: scope, to: undefined }]
 }
 
 function match(routes: Routes, { method, path }: RecordedWrite): Match | undefined {
