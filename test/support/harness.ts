@@ -16,6 +16,7 @@ import { DEFAULT_BUFFER_BYTES } from '../../src/config/buffer.ts'
 import type { Config, Route } from '../../src/config/config.ts'
 import { monotonicClock, type Clock } from '../../src/base/clock.ts'
 import { createLog } from '../../src/base/log.ts'
+import type { History } from '../../src/diagnostics/history/history.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import { serve, type Running } from '../../src/server/serve.ts'
 import { holdsWithin, type Condition } from './poll.ts'
@@ -176,12 +177,16 @@ export async function startProxy(
   const log: Record<string, unknown>[] = []
   const write = (line: string) => void log.push(JSON.parse(line) as Record<string, unknown>)
   const clock = stoppableClock()
+  let history: History | undefined
   const running = await serve(config, {
     clock,
     log: (level) => createLog(level, { write }),
     ...WITHOUT_THREADS,
+    history: (settings) => (history = WITHOUT_THREADS.history(settings)),
     ...builders,
   })
+  // Writes are held until the saved routes are loaded. The history responds in order.
+  await history?.records?.load('none').catch(() => undefined)
   const port = portOf(running.addresses.data)
   const adminPort = portOf(running.addresses.admin)
   const proxy: TestProxy = {

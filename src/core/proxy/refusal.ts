@@ -3,7 +3,7 @@
  * it. Pure.
  */
 import type { Outcome } from '../../base/outcome.ts'
-import { WHOLE_BODY_TIMEOUTS } from '../../base/settle.ts'
+import { OVERDUE_TIMEOUTS } from '../../base/settle.ts'
 import type { WriteInfo } from '../../base/sender.ts'
 import { beginsGeneration } from '../../base/token.ts'
 import { isOvertaken } from '../fence/admission.ts'
@@ -111,7 +111,7 @@ function timeoutDetail(event: ForwardedWrite, isSpent: boolean): string {
 function describeWait({ kind, outcome }: ForwardedWrite): string {
   if (kind !== 'fenced') return 'nobody waits for it, because it is not fenced'
   return outcome.kind === 'unknown' && outcome.isOverdue === true
-    ? `newer owners wait for it, up to ${WHOLE_BODY_TIMEOUTS} times that timeout`
+    ? `newer owners wait for it, up to ${OVERDUE_TIMEOUTS} times that timeout`
     : 'newer owners wait until it has settled'
 }
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ROUTE, startUpstream, startProxy, until, write } from '../../support/harness.ts'
+import { ROUTE, connect, head, startUpstream, startProxy, until } from '../../support/harness.ts'
 
-test('an earlier reload’s timer leaves alone the writes that only a later reload fences', async (t) => {
-  const upstream = await startUpstream(t, () => undefined)
+test('after takeoverTimeout, a reload aborts the unfinished uploads only of routes that begin to enforce', async (t) => {
+  const upstream = await startUpstream(t)
   const routesOf = (jobs: 'observe' | 'enforce', tasks: 'observe' | 'enforce') => [
     { ...ROUTE, mode: jobs },
     { ...ROUTE, path: '/tasks/{job}', mode: tasks },
@@ -13,13 +13,16 @@ test('an earlier reload’s timer leaves alone the writes that only a later relo
   })
   const reload = (routes: typeof config.routes, takeoverTimeoutMs: number) =>
     running.reload({ ...config, routes, fence: { ...config.fence, takeoverTimeoutMs } })
-  const job = write(port, 1)
-  const task = write(port, 1, { path: '/tasks/1' })
+  const [job, task] = [await connect(t, port), await connect(t, port)]
+  const begun = head(1, 'Transfer-Encoding: chunked') + '1\r\nx\r\n'
+  job.send(begun)
+  task.send(begun.replace('/jobs/17/state', '/tasks/1'))
   await until(() => upstream.seen.length === 2)
 
   await reload(routesOf('enforce', 'observe'), 100)
-  await reload(routesOf('enforce', 'enforce'), 3_600_000)
-  assert.equal((await job).headers['fencing-result'], 'unknown')
-  for (const { res } of upstream.seen) res.end()
-  assert.equal((await task).status, 200)
+  await until(() => job.received.includes('Fencing-Result: unknown'))
+  assert.match(job.received, /^HTTP\/1\.1 502 /)
+  task.send('0\r\n\r\n')
+  await until(() => task.received !== '')
+  assert.match(task.received, /^HTTP\/1\.1 200 /)
 })
