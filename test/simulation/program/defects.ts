@@ -60,14 +60,18 @@ class SettlingTooBriefly extends Barrier {
 }
 
 /** A clean stop records the settle time of the last write, not the longest. */
-class RecordingLastSettle extends Barrier {
-  #until = 0
-  override end(write: Write, settleMs: number): void {
-    if (settleMs > 0) this.#until = performance.now() + settleMs
-    super.end(write, settleMs)
+function recordLastSettle(): void {
+  const [end, stop] = [
+    Reflect.get(Barrier.prototype, 'end'),
+    Reflect.get(Replica.prototype, 'stop'),
+  ]
+  let until = 0
+  Barrier.prototype.end = function (write, settleMs, cause) {
+    if (settleMs > 0) until = performance.now() + settleMs
+    end.call(this, write, settleMs, cause)
   }
-  override get settlingMs(): number {
-    return Math.max(0, this.#until - performance.now())
+  Replica.prototype.stop = function (clean, settlingMs = 0) {
+    return stop.call(this, clean, Math.min(settlingMs, Math.max(0, until - performance.now())))
   }
 }
 
@@ -159,7 +163,7 @@ export const DEFECTS: Readonly<Record<string, Defect>> = {
   'wall-clock': { builders: { clock: { ...monotonicClock, now: () => Date.now() } } },
   'endless-response': { builders: { forwarder: ignoringTakeovers } },
   'short-settle': { builders: { barrier: (...args) => new SettlingTooBriefly(...args) } },
-  'last-settle-at-stop': { builders: { barrier: (...args) => new RecordingLastSettle(...args) } },
+  'last-settle-at-stop': { patch: recordLastSettle },
   'new-ttl-forgotten': { store: forgettingNewTtl },
   'early-commit': {
     patch: commitEarly,
