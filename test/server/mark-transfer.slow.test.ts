@@ -175,14 +175,14 @@ test('without saved routes, nothing is raised', async (t) => {
   await assertMark(it, 'PUT /jobs/17/state', 5)
 })
 
-test('routes that were saved under another address count, and only once', async (t) => {
+test('routes that were saved under another address count, and stay for that address', async (t) => {
   const it = await afterReset(t)
   const move = (from: string, to: string) =>
     editHistory(it, `UPDATE records SET name = '${to} routes' WHERE name = '${from} routes'`)
   await it.restart(named('task-{job}'), {}, () => move('sqlite', '10.0.0.9:8080'))
   await assertMark(it, 'PUT /jobs/17/state', 5)
-  // This fails if that address still has its outdated routes.
-  await it.restart(named('task-{job}'), {}, () => move('sqlite', '10.0.0.9:8080'))
+  // This fails if the other address has lost its routes.
+  await it.restart(named('task-{job}'), {}, () => move('10.0.0.9:8080', '10.0.0.8:8080'))
 })
 
 test('a new scope that was pruned is not raised again', async (t) => {
@@ -231,6 +231,19 @@ test('writes that were fenced count after a time of observing, and observed ones
   await it.reload(NEW_NAMES)
   await assertMark(it, 'PUT /jobs/17/state', 42)
   assert.equal((await it.send('PUT /jobs/19/state', 1)).status, 200)
+})
+
+test('writes that 1.0.4 has observed stay observed after later starts', async (t) => {
+  const it = await stage(t, named('all', { mode: 'observe' }))
+  await it.send('PUT /jobs/18/state', 5)
+  await it.send('PUT /jobs/17/state', 900)
+  await it.reload({})
+  it.pass(MINUTE)
+  // 1.0.4 does not save the routes themselves.
+  const forget = `UPDATE records SET json = json_remove(json, '$.routes', '$.earlier') WHERE name = 'sqlite routes'`
+  const routes = [{ path: '/jobs/{job:int}/search', mode: 'pass' }, { path: JOBS }]
+  await it.restart({ routes }, {}, () => editHistory(it, forget))
+  assert.equal((await it.send('PUT /jobs/18/state', 5)).status, 200)
 })
 
 test('the Destination of a MOVE is reported, unless another write shows its new scope', async (t) => {

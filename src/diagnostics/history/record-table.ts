@@ -24,8 +24,6 @@ export class RecordTable {
   readonly #db: Database
   /** What this process has saved, by name. */
   readonly #own = new Map<string, { readonly json: string; savedAt: number }>()
-  /** By name: the row that was loaded in its place. */
-  readonly #replaced = new Map<string, string>()
 
   constructor(db: Database) {
     this.#db = db
@@ -35,14 +33,13 @@ export class RecordTable {
   load(name: string, suffix: string | undefined): string | undefined {
     const table = this.#db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'records'").get()
     if (table === undefined) return undefined
-    const row = this.#db
-      .prepare<object, { name: string; json: string }>(
-        `SELECT name, json FROM records WHERE name = :name OR name GLOB '*' || :suffix
+    return this.#db
+      .prepare<object, string>(
+        `SELECT json FROM records WHERE name = :name OR name GLOB '*' || :suffix
          ORDER BY name = :name DESC, savedAt DESC LIMIT 1`,
       )
+      .pluck()
       .get({ name, suffix: suffix ?? null })
-    if (row !== undefined && row.name !== name) this.#replaced.set(name, row.name)
-    return row?.json
   }
 
   save(name: string, json: string, now: number, keptSince: number): void {
@@ -51,12 +48,10 @@ export class RecordTable {
     const due = [...this.#own].filter(([, { savedAt }]) => now - savedAt >= RENEW_AFTER_MS)
     db.transaction(() => {
       db.exec(NEW_TABLE)
-      const remove = db.prepare('DELETE FROM records WHERE savedAt < ? OR name = ?')
-      remove.run(keptSince, this.#replaced.get(name) ?? null)
+      db.prepare('DELETE FROM records WHERE savedAt < ?').run(keptSince)
       const put = db.prepare('INSERT OR REPLACE INTO records VALUES (?, ?, ?)')
       for (const [dueName, row] of due) put.run(dueName, now, row.json)
     }).immediate()
-    this.#replaced.delete(name)
     for (const [, row] of due) row.savedAt = now
   }
 }

@@ -122,7 +122,10 @@ export function nextSavedRoutes(
     since: hasNewHeader ? now + 1 : (before?.since ?? 0),
     observing: config.routes.flatMap(({ path, mode }) => (mode === 'observe' ? path : [])),
     observedUntil: { ...before?.observedUntil, ...untilNow(before?.observing) },
-    enforcedUntil: { ...before?.enforcedUntil, ...untilNow(before && enforcingOf(before)) },
+    enforcedUntil: {
+      ...before?.enforcedUntil,
+      ...untilNow(before && noLongerEnforcing(before, config)),
+    },
     unraised: unraised.filter((one) => stillApplies(one, config, now)),
   }
 }
@@ -131,6 +134,15 @@ function earlierOf(before: SavedRoutes, settings: RouteSettings): SavedRoute[][]
   const { routes, earlier } = before
   if (routes === undefined || keepsScopes(before, settings)) return earlier
   return [routes, ...earlier].slice(0, MAX_EARLIER)
+}
+
+/** A route that goes on enforcing keeps its time, so that its observed writes stay observed. */
+function noLongerEnforcing(before: SavedRoutes, { routes }: Config): string[] {
+  const has = (label: string, wanted: Route['mode']) =>
+    routes.some(({ path, mode }) => path === label && mode === wanted)
+  return enforcingOf(before).filter(
+    (label) => !has(label, 'enforce') || has(label, 'observe') || before.observing.includes(label),
+  )
 }
 
 function enforcingOf({ routes, names, observing }: SavedRoutes): string[] {

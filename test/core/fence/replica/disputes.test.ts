@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Route } from '../../../../src/config/config.ts'
 import { Disputes } from '../../../../src/core/fence/replica/disputes.ts'
-import { describeNaming } from '../../../../src/core/routing/naming.ts'
+import { describeNaming, describeUnfenced } from '../../../../src/core/routing/naming.ts'
 import { ROUTE } from '../../../support/harness.ts'
 
 const RPC = '/rpc'
@@ -36,3 +36,18 @@ for (const [relation, own, other] of [
     assert.equal(disputes.has(RPC), false)
   })
 }
+
+test('a replica keeps waiting for one that observes the same requests under another path', () => {
+  const other: Route = { ...ROUTE, path: '/other', scope: '/other' }
+  const observing = (path: string) => {
+    const routes: Route[] = [other, { ...ROUTE, path, mode: 'observe' }]
+    const unfenced = describeUnfenced({ routes, unmatchedWrites: 'reject' })
+    return new Map([['other', { ...describeNaming(routes, false), unfenced }]])
+  }
+  const own = describeNaming([other, ROUTE], false)
+  const disputes = new Disputes()
+  disputes.update(own, observing(ROUTE.path))
+  assert.equal(disputes.has(ROUTE.path), true)
+  disputes.update(own, observing('/jobs/{job:int}/**'))
+  assert.equal(disputes.has(ROUTE.path), true)
+})
