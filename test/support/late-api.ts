@@ -21,8 +21,9 @@ export async function startLateApi(t: TestContext) {
   /** The paths of the writes that have taken effect, in order. */
   const applied: string[] = []
   const api = await startHoldingUpstream(t, {
-    onHead: ({ url, res }) =>
-      void (url === LATE.held.path && res.on('finish', () => applied.push(url))),
+    onHead({ url, res }) {
+      if (url === LATE.held.path) res.on('finish', () => applied.push(url))
+    },
     respond({ url, res }) {
       if (url.includes('/queued')) res.writeHead(202).end()
       const apply = () => {

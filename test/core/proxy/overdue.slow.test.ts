@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import http from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
 import type { Config } from '../../../src/config/config.ts'
+import type { ScopeView } from '../../../src/diagnostics/views.ts'
 import {
   ROUTE,
   connect,
@@ -85,10 +86,10 @@ describe('an overdue write', { concurrency: true }, () => {
     const { api, proxy } = await setUp(t)
     const before = await timeOut(proxy)
     const { body } = await request(proxy.adminPort, { path: '/scopes/%2Fjobs%2F17' })
-    const [shown] = JSON.parse(body).writes
+    const shown = (JSON.parse(body) as ScopeView).writes[0] ?? assert.fail()
     assert.equal(shown.isOverdue, true)
-    assert.ok(Date.now() - Date.parse(shown.silentSince) >= TIMEOUT_MS - 10)
-    const predictedMs = Date.parse(shown.endsBy) - Date.parse(shown.since)
+    assert.ok(Date.now() - Date.parse(String(shown.silentSince)) >= TIMEOUT_MS - 10)
+    const predictedMs = Date.parse(String(shown.endsBy)) - Date.parse(shown.since)
     assert.ok(predictedMs > LIMIT_MS - 100 && predictedMs < LIMIT_MS + TIMEOUT_MS, `${predictedMs}`)
 
     assert.equal((await write(proxy.port, 42)).status, 200)

@@ -70,8 +70,8 @@ function recordLastSettle(): void {
     if (settleMs > 0) until = performance.now() + settleMs
     end.call(this, write, settleMs, cause)
   }
-  Replica.prototype.stop = function (clean, settlingMs = 0) {
-    return stop.call(this, clean, Math.min(settlingMs, Math.max(0, until - performance.now())))
+  Replica.prototype.stop = function (clean, settlingMs?: number) {
+    return stop.call(this, clean, Math.min(settlingMs ?? 0, Math.max(0, until - performance.now())))
   }
 }
 
