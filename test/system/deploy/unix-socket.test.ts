@@ -174,7 +174,7 @@ async function checkLostApp(proxy: Started, app: Server): Promise<void> {
   await app.stop()
   for (const [token, body] of ['', 'short', 'long'.repeat(100_000)].entries()) {
     const { status } = await write(port, token + 1, { path: '/jobs/19/state', body })
-    assert.equal(status, 503)
+    assert.equal(status, 500)
     assert.equal(await settling(), before + 1)
   }
 }
