@@ -18,7 +18,7 @@ import { isInstalled, PATH } from '../../support/docs/recipe.ts'
 const DELETED = ['legacy']
 
 /** The settings whose defaults have changed, each with a step in the changelog. */
-const NEW_DEFAULTS = ['buffer', 'settleAfter', 'takeoverTimeout']
+const NEW_DEFAULTS = ['buffer', 'takeoverTimeout']
 
 const TARGETS = [
   '/jobs',
@@ -79,6 +79,8 @@ async function assertWorks(t: TestContext, [command = '', ...args]: string[], so
   assert.equal((await lookUp(port, '/jobs/17')).status, 404)
 }
 
+const settingsIn = (text: string) => parse(text) as { fence?: { settleAfter?: number[] } }
+
 function assertMeansTheSame(file: string, cli: string): void {
   const isUnset = (key: string) => !new RegExp(`^[^#\\n]*\\b${key}:`, 'm').test(read(file))
   // The changelog's step, without which a sample with a shared store is refused.
@@ -87,7 +89,9 @@ function assertMeansTheSame(file: string, cli: string): void {
     outputOf(CLI, 'check', '--config', file, ...step, ...paths),
     outputOf(cli, 'check', '--config', file, ...paths),
   ]
-  const [now, old] = check().map((text): unknown => parse(text))
+  const [now, old] = check().map(settingsIn)
+  // The default statuses now always apply, so `check` lists only those of the file.
+  if (settingsIn(read(file)).fence?.settleAfter === undefined) delete old?.fence?.settleAfter
   assertIncludes(now, old, file, [...DELETED, ...NEW_DEFAULTS.filter(isUnset)])
   if (!file.includes('/frameworks/')) return
   const writes = TARGETS.flatMap((target) => [`PUT ${target}`, `POST ${target}`])
