@@ -48,7 +48,8 @@ test('a scope shows the write that blocks it, who sent it, and who waits for it'
   )
   assert.equal(next?.requestId, 'second')
   const limit = Date.parse(blocking?.endsBy ?? '') - Date.parse(blocking?.since ?? '')
-  assert.ok(Math.abs(limit - 5_000) < 1_000, `${limit} ms`)
+  // Ten times responseTimeout, because the write would become overdue.
+  assert.ok(Math.abs(limit - 50_000) < 1_000, `${limit} ms`)
   assert.deepEqual(
     history.map(({ event, token }) => `${event} ${token}`),
     ['takeover 42', 'takeover 41'],

@@ -9,6 +9,7 @@ import {
   ROUTE,
   connect,
   head,
+  SHORT_TIMEOUT,
   startProxy,
   startUpstream,
   until,
@@ -78,7 +79,7 @@ test('merged writes show their request and their sender as an example', async (t
 
 test('an aborted upload is listed once, and found under both of its events', async (t) => {
   const upstream = await startUpstream(t)
-  const proxy = await startProxy(t, upstream.url, { fence: { bufferBytes: 0 } })
+  const proxy = await startProxy(t, upstream.url, { ...SHORT_TIMEOUT, fence: { bufferBytes: 0 } })
   const upload = await connect(t, proxy.port)
   upload.send(head(1, 'Content-Length: 1000000') + 'x'.repeat(200_000))
   await until(() => upstream.seen.length === 1)

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict'
 import { cpSync, renameSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { leased } from '../../support/lease/asks.ts'
+import { until } from '../../support/harness.ts'
+import { acquire, leased } from '../../support/lease/asks.ts'
 import { copyStore, fileOf, inVolumeRoot, LOSSES, staged } from './stores.ts'
 
 const [CURRENT, OTHERWISE] = [/^If the store is back and current/, /^Otherwise$/]
@@ -60,7 +61,10 @@ test('the steps for a missing store lock out the owners that another store has a
 
 test('the steps for a missing store end the leases of the lost store', async (t) => {
   const it = await staged(t, { settings: { leases: {} } })
-  const old = await leased((await it.start()).port, { scope: '/jobs/17' })
+  const { port } = await it.start()
+  // The staged store has a crashed run without leases, so none is granted until that has settled.
+  await until(async () => (await acquire(port, { scope: '/jobs/18' })).status === 201)
+  const old = await leased(port, { scope: '/jobs/17' })
   await it.stop()
   LOSSES.missing(it)
   await it.follow(await it.failToStart(), { cases: LOCK_OUT, backup: it.backup })
