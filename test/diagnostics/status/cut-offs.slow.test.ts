@@ -90,7 +90,8 @@ test('any replica names the resource, and a whole PUT at any replica completes i
 
 test('the next run names what a stop has cut off, and keeps the warning after the wait', async (t) => {
   const api = await startUpstream(t, () => undefined)
-  const first = await startProxy(t, api.url, { shutdownTimeoutMs: 2_000 })
+  const upstream = { responseTimeoutMs: 2_000 }
+  const first = await startProxy(t, api.url, { upstream, shutdownTimeoutMs: 200 })
   void write(first.port, 1, { body: LONG_BODY }).catch(() => undefined)
   await until(() => api.seen.length === 1)
   assert.equal((await first.close()).clean, false)
@@ -113,13 +114,13 @@ test('show says how long a whole body can keep a claim waiting', async (t) => {
 })
 
 test('the warning about a replica that has died outlasts its eviction', async (t) => {
-  const api = await startUpstream(t, () => undefined)
+  const api = await startUpstream(t)
   const store = { type: 'postgres', schema: 'fencing', sessionTtlMs: 5_000 } as const
   const { join } = replicasOf(t, api.url, { store, shutdownTimeoutMs: 50 })
   const [a, b] = [await join(), await join()]
-  void write(a.port, 1).catch(() => undefined)
-  await until(() => api.seen.length === 1)
-  // An unclean stop leaves the session in the store, as a crash does.
+  await write(a.port, 1)
+  // A halt leaves the session in the store, as a crash does.
+  a.running.halt()
   assert.equal((await a.close()).clean, false)
   await until(() => b.events('replica_buried').length > 0)
   assert.deepEqual(await findingsOf(b), ['unknown: crash'])

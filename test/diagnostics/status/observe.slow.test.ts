@@ -60,7 +60,7 @@ test('history.db loses old paths while the proxy is idle, and keeps the totals f
   const it = await stage(t, { ...OBSERVED, history: { keep: '1d' } })
   const stored = () => {
     const db = retain(new Database(`${it.data}/history.db`, { readonly: true }))
-    const json = db.prepare<[], string>('SELECT json FROM records').pluck().get()
+    const json = db.prepare<[], string>('SELECT group_concat(json) FROM records').pluck().get()
     db.close()
     return json ?? ''
   }
