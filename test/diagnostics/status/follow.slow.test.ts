@@ -14,7 +14,14 @@ import { command } from '../../support/cli/console.ts'
 import { leased, release } from '../../support/lease/asks.ts'
 import { resolverOf, UUID } from '../../core/routing/paste.ts'
 import { freePort } from '../../support/free-port.ts'
-import { request, startUpstream, temporaryFolder } from '../../support/harness.ts'
+import {
+  portOf,
+  readMetric,
+  request,
+  startUpstream,
+  temporaryFolder,
+  until,
+} from '../../support/harness.ts'
 import { WITHOUT_THREADS } from '../../support/threads.ts'
 
 const JOBS = '/jobs/{job:int}/**'
@@ -102,6 +109,10 @@ async function createUser(t: TestContext) {
     type,
     others: `--upstream ${api.url} --listen 127.0.0.1:${port} --admin 127.0.0.1:0 --data "${data}"`,
     config: () => current().config,
+    skipped: () =>
+      readMetric(portOf(current().running.addresses.admin), 'fencing_requests_total', {
+        result: 'skipped',
+      }),
     status: async (...flags: string[]) =>
       (await command(['status', ...flags, '--data', data])).output,
     async start(line: string) {
@@ -234,8 +245,13 @@ async function follow(t: TestContext, [start, file]: [string, string?], story: S
 
   for (let round = 0; ; round++) {
     const statuses: number[] = []
-    for (const line of writes) statuses.push(await job.send(line, await job.own(line)))
-    for (const line of reads) statuses.push(await job.send(line))
+    // Until a reload is stored, the tokens of observed writes are not compared.
+    await until(async () => {
+      const skipped = await user.skipped()
+      for (const line of writes) statuses.push(await job.send(line, await job.own(line)))
+      for (const line of reads) statuses.push(await job.send(line))
+      return (await user.skipped()) === skipped
+    })
     const isPassing = statuses.every((status) => status === 200)
     // While the proxy observes, the short form has every step of the usual way.
     const status = await user.status(...(prefersPaths || isEnforcing() ? ['--verbose'] : []))
