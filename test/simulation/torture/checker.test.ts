@@ -474,6 +474,14 @@ describe('leases of the sidecar', () => {
     assert.equal(ruleOf(write('w', 1, { ...unknown, applied: 702 }), cut, next(701)), 8)
   })
 
+  test('rule 8: a response ends an overdue write', () => {
+    const overdue = { sent: 0, begun: 10, received: 810, status: 504, result: 'unknown' }
+    const next = (granted: number) => lease('b', 2, { asked: 820, granted })
+    assert.equal(ruleOf(write('w', 1, { ...overdue, responded: 900 }), next(890)), 8)
+    assert.equal(ruleOf(write('w', 1, { ...overdue, responded: 900 }), next(910)), undefined)
+    assert.equal(ruleOf(write('w', 1, overdue), next(910)), 8)
+  })
+
   test('rule 7: one token for two', () => {
     const first = lease('a', 2, { asked: 0, granted: 30 })
     assert.equal(ruleOf(first, lease('b', 2, { asked: 5, granted: 20 })), 7)

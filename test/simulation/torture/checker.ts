@@ -470,6 +470,8 @@ function earliestEnd(
   if (response?.result === 'superseded') return settled(newerSent)
   // Without a cut it was an idle connection that had ended before, as the sidecar came to know later.
   if (response?.status === 502) return settled(cut === Infinity ? sent : cut)
+  // The write was overdue, so the upstream's response can still end it.
+  if (response?.status === 504) return Math.min(Math.max(timeout, byResponse), settled(timeout))
   if (response !== undefined) return settled(timeout)
   // Nobody learned how it ended.
   return Math.min(byResponse, settled(timeout))
