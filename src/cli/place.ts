@@ -14,7 +14,7 @@ export interface Place {
 
 /** Skips a command that has its flags, such as one in an error from a running proxy. */
 const COMMAND =
-  /fencing-proxy (status|scopes|reload|backup(?= FILE)|restore|store (?:resume|schema|migrate))\b(?! --(?:config|data) )/g
+  /fencing-proxy (status|scopes|reload|backup(?= FILE)|restore|store (?:init|resume|schema|migrate))\b(?! --(?:config|data) )/g
 
 /** Adds the flags with which each command in `message` works in any directory. */
 export function completeCommands(message: string, place: Place): string {
@@ -22,7 +22,7 @@ export function completeCommands(message: string, place: Place): string {
 }
 
 function flagsOf(name: string, { config, data, isStoreElsewhere }: Place): string {
-  const opensStore = name === 'restore' || name === 'store resume'
+  const opensStore = ['restore', 'store init', 'store resume'].includes(name)
   if (opensStore && isStoreElsewhere !== true) return flag('config', config) + flag('data', data)
   const asksProxy = !opensStore && !name.startsWith('store ')
   return asksProxy && data !== undefined ? flag('data', data) : flag('config', config)

@@ -8,17 +8,20 @@ import type { Components } from './assemble.ts'
 
 /** Call it just before the replica starts. */
 export function waitIfStoreIsLate(components: Components): void {
-  const { replica, renames, settings, store, clock, isShared, isStoreDeferred } = components
+  const { replica, renames, settings, store, clock, log, isShared, isStoreDeferred } = components
   // The process that has locked the store records its own writes.
   const hasFailed = isStoreDeferred && !(store instanceof DeferredStore && store.wasLocked)
   const startedAt = clock.now()
   let isFirst = true
   replica.onSessionOpened(() => {
+    const { hasLackedStore } = replica.status
     const passedMs = clock.now() - startedAt
     // A distant store is only slow, and a cold start can make the first attempt time out.
     const wasAway = passedMs > FIRST_SESSION_MS && replica.status.hasEverFailed
     // If another replica enforces already, this one only joins it.
-    const isLate = isFirst && (isShared ? wasAway && !replica.status.hasEnforcingPeer : hasFailed)
+    const isLateReplica = (wasAway || hasLackedStore) && !replica.status.hasEnforcingPeer
+    const isLate = isFirst && (isShared ? isLateReplica : hasFailed)
+    if (isFirst && hasLackedStore) log.info({ event: 'store_found' }, 'the store is there now')
     isFirst = false
     const leftMs = settings.current.announced.settleMs - passedMs
     if (isLate && leftMs > 0) renames.awaitUnknownWrites(leftMs)

@@ -15,6 +15,8 @@ export interface Running {
   readonly addresses: Addresses
   /** Resolves on a fatal error. */
   readonly died: Promise<Error>
+  /** Resolves when the proxy first finds that it has no store. It goes on looking for one. */
+  readonly lackedStore: Promise<Error>
   /**
    * Stops gracefully. After `shutdownDelay`, waits up to `shutdownTimeout` for the requests in
    * progress. `drain.ts` describes when new requests are refused. Then closes, and records in the
@@ -51,6 +53,8 @@ export async function serve(
   const build = { ...BUILDERS, ...replaced }
   let die: (error: Error) => void = () => undefined
   const died = new Promise<Error>((resolve) => (die = resolve))
+  let lacksStore: (error: Error) => void = () => undefined
+  const lackedStore = new Promise<Error>((resolve) => (lacksStore = resolve))
   let stopped: Promise<Stopped> | undefined
   let isStopping = false
   // A stopping proxy stays ready while it renews leases. Otherwise a load balancer would keep
@@ -64,6 +68,7 @@ export async function serve(
     isStopping: () => isStopping,
     isUnready: () => isUnready,
     die,
+    lacksStore,
   })
   const reloader = new Reloader(components, build)
   const addresses = await start(components).catch((error: unknown) => {
@@ -82,6 +87,7 @@ export async function serve(
     conditions: components.conditions,
     addresses,
     died,
+    lackedStore,
     reload: (next) => reloader.reload(next),
     close: () => (stopped ??= stop(components, stopEvents)),
     halt() {

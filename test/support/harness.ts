@@ -19,6 +19,7 @@ import { createLog } from '../../src/base/log.ts'
 import type { History } from '../../src/diagnostics/history/history.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import { serve, type Running } from '../../src/server/serve.ts'
+import { createMissingStore } from './new-store.ts'
 import { holdsWithin, type Condition } from './poll.ts'
 import { WITHOUT_THREADS } from './threads.ts'
 
@@ -132,7 +133,7 @@ export function configFor(url: string, dataFolder: string, overrides: Overrides 
         : {
             type: 'sqlite',
             path: path.join(dataFolder, 'fence.db'),
-            create: true,
+            create: false,
             ...overrides.store,
           },
     data: overrides.data ?? dataFolder,
@@ -165,7 +166,10 @@ export interface TestProxy {
   close(): Promise<{ readonly clean: boolean }>
 }
 
-/** A real proxy in this process, in front of `url`. It is closed after the test, where nothing may be left. */
+/**
+ * A real proxy in this process, in front of `url`. It is closed after the test, where nothing may be left. A missing SQLite
+ * store is created first, unless `overrides` has `store.create`.
+ */
 export async function startProxy(
   t: TestContext,
   url: string,
@@ -174,6 +178,7 @@ export async function startProxy(
   dataFolder?: string,
 ): Promise<TestProxy> {
   const config = configFor(url, dataFolder ?? (await temporaryFolder(t)), overrides)
+  if (overrides.store?.create === undefined) createMissingStore(config.store)
   const log: Record<string, unknown>[] = []
   const write = (line: string) => void log.push(JSON.parse(line) as Record<string, unknown>)
   const clock = stoppableClock()

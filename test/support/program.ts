@@ -8,6 +8,7 @@ import type { Readable } from 'node:stream'
 import type { FileSettings } from '../../src/config/config.ts'
 import { portOf, request, temporaryFolder, until, type Lifetime } from './harness.ts'
 import { CLI } from './built.ts'
+import { createMissingStore } from './new-store.ts'
 
 /** The settings of a file, all optional. By default, `upstream.url` is the URL that the program was started with. */
 export type Settings = Partial<Omit<FileSettings, 'upstream'>> & {
@@ -72,6 +73,8 @@ export interface Circumstances {
   readonly cli?: string
   /** How another installation of the program is started. */
   readonly command?: readonly string[]
+  /** Otherwise a missing SQLite store is created first, as by `store init`. */
+  readonly withoutStore?: boolean
 }
 
 const IS_SHARED: ReadonlySet<string | undefined> = new Set(['postgres', 'etcd'])
@@ -80,7 +83,7 @@ const IS_SHARED: ReadonlySet<string | undefined> = new Set(['postgres', 'etcd'])
 export async function runProgram(
   t: Lifetime,
   url: string,
-  { settings = {}, env = {}, folder, cli = CLI, command }: Circumstances = {},
+  { settings = {}, env = {}, folder, cli = CLI, command, withoutStore = false }: Circumstances = {},
 ): Promise<Program> {
   const where = folder ?? (await temporaryFolder(t))
   const file = path.join(where, 'config.json')
@@ -96,6 +99,9 @@ export async function runProgram(
   const textOf = ({ upstream, ...others }: Settings) =>
     JSON.stringify({ ...others, upstream: { url, ...upstream } })
   await writeFile(file, textOf(initial))
+  const { store } = initial
+  if (cli === CLI && !withoutStore && store !== undefined && 'path' in store)
+    createMissingStore(store)
   const [executable = '', ...args] = command ?? [process.execPath, cli]
   const spawnedAt = performance.now()
   const child = spawn(executable, [...args, 'serve', '--config', file], {

@@ -9,6 +9,7 @@ import { command, listFirst, readable } from '../words.ts'
 import { IN_FULL_STATUS, inSequence, type Advice } from './advice.ts'
 import { fileWithRoutes, nameHeaders, runCommand, storeCommand } from './commands.ts'
 import type { Case, Step } from '../../base/explanation.ts'
+import { noStoreCases, WHY_NO_STORE } from '../../base/no-store-advice.ts'
 import { keepStopped, STOP_PROXIES } from '../../base/stop-advice.ts'
 
 /**
@@ -290,6 +291,13 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
       what: 'Find out whether the proxy has only opened the wrong store.',
       why: NOT_ONLY_A_BACKUP,
       procedure: { steps: BRING_STORE_BACK, cases: [STORE_IS_CURRENT, otherwiseResume(facts)] },
+    },
+  ],
+  no_store: ({ launch }) => [
+    {
+      what: 'Find out whether this is the first start for this API.',
+      why: WHY_NO_STORE,
+      procedure: { cases: noStoreCases((name) => `fencing-proxy ${storeCommand(launch, name)}`) },
     },
   ],
   marks_lost_or_reset: (facts) => [

@@ -45,7 +45,7 @@ export class Disk {
   /** Opens the store in the current process. */
   open(health: Health, events: StoreEvents): Promise<OpenedStore> {
     keepStoreThread(this.#startThread(health))
-    return openStore({ type: 'sqlite', path: this.path, create: true }, events)
+    return openStore({ type: 'sqlite', path: this.path, create: 'always' }, events)
   }
 
   /**

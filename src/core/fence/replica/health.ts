@@ -1,5 +1,5 @@
 import type { Clock } from '../../../base/clock.ts'
-import { StoreError } from '../../store/store.ts'
+import { NoStoreError, StoreError } from '../../store/store.ts'
 
 /** A commit that takes longer is reported as a failure of the store. */
 const SLOW_MS = 2_000
@@ -15,6 +15,7 @@ export class Health {
   #lastError = NO_RESPONSE
   #hasBegun = false
   #hasEverFailed = false
+  #hasLackedStore = false
   /** When the latest commit was sent. Undefined while the commit loop is idle. */
   #sentAt: number | undefined
 
@@ -30,6 +31,11 @@ export class Health {
   /** Whether any commit has failed or was refused. */
   get hasEverFailed(): boolean {
     return this.#hasEverFailed
+  }
+
+  /** Whether any attempt has found no store. */
+  get hasLackedStore(): boolean {
+    return this.#hasLackedStore
   }
 
   /** Whether the last commit has failed. The store may still apply a failed commit. */
@@ -79,6 +85,7 @@ export class Health {
 
   failed(error: StoreError): void {
     this.#failures.add(error.message)
+    this.#hasLackedStore ||= error instanceof NoStoreError
     this.#hasEverFailed = true
     this.#lastError = error
   }

@@ -1,0 +1,46 @@
+/**
+ * Whether a proxy may create a missing store. Only a person knows that a start is the first, so by
+ * default only a command creates one.
+ */
+import * as z from 'zod'
+
+const CREATE =
+  'must be false, or always for a store that may be lost. If it is true, remove it: "fencing-proxy store init" now creates a store. See "Upgrading from 1.0.4" in the changelog'
+
+/** `createUntil` counts only for this long before its time, so that no distant time stays in force. */
+const WINDOW_MS = 24 * 3_600_000
+
+export const createUntil = z.iso.datetime({
+  offset: true,
+  error: 'must be a time with seconds and a zone, such as 2027-01-31T18:00:00Z',
+})
+
+export const creation = {
+  create: z.literal([false, 'always'], { error: CREATE }).default(false).optional(),
+  createUntil: createUntil.exactOptional(),
+}
+
+interface Creation {
+  readonly create?: false | 'always' | undefined
+  readonly createUntil?: string
+}
+
+export function mayCreate({ create, createUntil }: Creation, now: number): boolean {
+  return create === 'always' || (createUntil !== undefined && isDue(createUntil, now))
+}
+
+function isDue(time: string, now: number): boolean {
+  const leftMs = Date.parse(time) - now
+  return leftMs > 0 && leftMs <= WINDOW_MS
+}
+
+export function creationWarnings({ create, createUntil }: Creation, now: number): string[] {
+  if (create === 'always') return [ALWAYS]
+  if (createUntil === undefined || Date.parse(createUntil) - now <= WINDOW_MS) return []
+  return [
+    `store.createUntil is ${createUntil}, and counts only in the 24 hours before that. So the proxy creates no store now, but would then replace a lost one, and let stale writes pass. Set a time within 24 hours, or remove it.`,
+  ]
+}
+
+const ALWAYS =
+  'store.create is always, so a lost store is replaced by an empty one, and stale writes then pass. If the marks must last, remove that setting.'

@@ -1,0 +1,23 @@
+/** `store init` for SQLite. */
+import { existsSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { STORE_FILE } from '../../config/volume.ts'
+import { locateStore } from '../migrations/sqlite/location.ts'
+import { createFile, openErrorOf } from './file.ts'
+import { walOf } from './wal.ts'
+
+/**
+ * Creates the store. If there is a store, or a part of one, it changes nothing, and returns the path
+ * of that file. Throws a `StoreError`.
+ */
+export function initializeFile(configured: string): { readonly existing?: string } {
+  const { path, root } = locateStore(configured)
+  const stores = root === undefined ? [path] : [path, join(root, STORE_FILE)]
+  const existing = stores.flatMap((store) => [store, walOf(store)]).find((file) => existsSync(file))
+  if (existing !== undefined) return { existing: resolve(existing) }
+  try {
+    return createFile(resolve(path)) ? {} : { existing: resolve(path) }
+  } catch (error) {
+    throw openErrorOf(error, path)
+  }
+}
