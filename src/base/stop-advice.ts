@@ -18,7 +18,7 @@ export const STOP_PROXY: Step = { text: `Stop the proxy, and ${keepStopped('it')
 export const STOP_PROXIES: Step = { text: `Stop all proxies, and ${keepStopped('them')}.` }
 export const STOP_REPLICAS: Step = { text: `Stop all replicas, and ${keepStopped('them')}.` }
 
-/** Follows the advice to restart for a change of `store`. A new store looks like a first start. */
+/** Follows the advice to restart for a change of `store`. The proxy cannot tell that a store is outdated. */
 export const OTHER_STORE =
   'If that leads to another store, stale tokens pass. See "Reload" in the manual.'
 

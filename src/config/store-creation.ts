@@ -38,7 +38,7 @@ export function creationWarnings({ create, createUntil }: Creation, now: number)
   if (create === 'always') return [ALWAYS]
   if (createUntil === undefined || Date.parse(createUntil) - now <= WINDOW_MS) return []
   return [
-    `store.createUntil is ${createUntil}, and counts only in the 24 hours before that. So the proxy creates no store now, but would then replace a lost one, and let stale writes pass. Set a time within 24 hours, or remove it.`,
+    `store.createUntil is ${createUntil}, which was more than 24 hours away when the setting was read. It counts only in its last 24 hours, and would then replace a lost store, so that stale writes pass. Set a nearer time, or remove it.`,
   ]
 }
 

@@ -1,7 +1,7 @@
 /**
  * Finds syntax that a shell or a template should have expanded, in the settings that say where data
  * is stored. Taken literally, `${STATE}/fence.db` is a relative path, and each working directory
- * gets an empty store.
+ * has another store.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

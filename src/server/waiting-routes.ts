@@ -2,7 +2,7 @@
  * Reports the routes whose writes wait after a rename, or because the route has begun to enforce.
  * Such writes have reached no scope yet.
  */
-import type { Conditions } from '../base/conditions.ts'
+import type { ConditionCode, Conditions } from '../base/conditions.ts'
 import { unique } from '../base/lists.ts'
 import { mayBypass } from '../base/scope-naming.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
@@ -40,7 +40,11 @@ export function reportWaitingRoutes(sources: Sources, conditions: Conditions): (
     unique(
       settings.current.config.routes.flatMap(({ path, mode }) => (mode === 'enforce' ? path : [])),
     )
-  const watch = (message: string, findRoutes: () => string[]) => {
+  const watch = (
+    message: string,
+    findRoutes: () => string[],
+    code: ConditionCode = 'routesWaiting',
+  ) => {
     let reported = ''
     const check = () => {
       const routes = findRoutes()
@@ -49,22 +53,19 @@ export function reportWaitingRoutes(sources: Sources, conditions: Conditions): (
       reported = list
       const settleMs = Math.ceil(replica.status.reportedSettlingMs) || undefined
       const details = { subject: message, cause: `${message}: ${list}` }
-      if (routes.length === 0) conditions.clear('routesWaiting', message)
-      else
-        conditions.raise(
-          'routesWaiting',
-          { event: 'routes_waiting', routes, settleMs },
-          message,
-          details,
-        )
+      if (routes.length === 0) conditions.clear(code, message)
+      else conditions.raise(code, { event: 'routes_waiting', routes, settleMs }, message, details)
     }
     conditions.addCheck(check)
     replica.onSessionsChanged(check)
     return check
   }
-  const watchDrain = (cause: DrainCause) =>
-    watch(DRAINING[cause], () =>
-      renames.drainCause === cause ? enforced().filter((route) => renames.holdsAny([route])) : [],
+  const watchDrain = (cause: DrainCause, code?: ConditionCode) =>
+    watch(
+      DRAINING[cause],
+      () =>
+        renames.drainCause === cause ? enforced().filter((route) => renames.holdsAny([route])) : [],
+      code,
     )
   const disputed = () => enforced().filter((route) => replica.disputes(route))
   watch(DISPUTED, () => {
@@ -74,6 +75,6 @@ export function reportWaitingRoutes(sources: Sources, conditions: Conditions): (
   })
   watch(UNFENCED_ELSEWHERE, () => disputed().filter((route) => isUnfencedElsewhere(sources, route)))
   watchDrain('renamed')
-  watchDrain('unknown')
+  watchDrain('unknown', 'storeWasLate')
   return watchDrain('unfenced')
 }

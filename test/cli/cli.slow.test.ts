@@ -95,7 +95,7 @@ describe('check', () => {
       { FENCING_PROXY_FENCE_SETTLE: '9s', FENCING_PROXY_SCOPE: '/c' },
     )
     assert.equal(config.fence.settleMs, 9_000)
-    assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: true })
+    assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: false })
     assert.equal(config.leases, undefined)
     const leasing = effective(['--config', 'config/full.yaml', '--leases'])
     assert.equal(leasing.config.leases?.prefix, '/_fencing')

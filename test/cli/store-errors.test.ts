@@ -9,6 +9,7 @@ import { command } from '../support/cli/console.ts'
 import { configFor, portOf, request, startUpstream, temporaryFolder } from '../support/harness.ts'
 import { withCalls, withStore } from '../support/store.ts'
 import { WITHOUT_THREADS } from '../support/threads.ts'
+import { createMissingStore } from '../support/new-store.ts'
 
 /** A long path must not be truncated. */
 const FILE = `/etc${'/fencing'.repeat(100)}.yaml`
@@ -20,8 +21,10 @@ async function start(t: TestContext) {
   const fail = () => Promise.reject(new StoreError(ERROR))
   const failing = withStore((store) => withCalls(store, { read: fail, list: fail, count: fail }))
   const complete = (message: string) => completeCommands(message, { config: FILE })
+  const config = configFor((await startUpstream(t)).url, data)
+  createMissingStore(config.store)
   const running = await serve(
-    configFor((await startUpstream(t)).url, data),
+    config,
     { ...WITHOUT_THREADS, ...failing, log: () => createLog('silent', { write: () => undefined }) },
     [],
     undefined,

@@ -142,7 +142,7 @@ describe('defaults', () => {
         maxConnectionAgeMs: 60_000,
       },
       token: { header: 'Fencing-Token' },
-      store: { type: 'sqlite', path: 'data/fence.db', create: true },
+      store: { type: 'sqlite', path: 'data/fence.db', create: false },
       data: 'data',
       history: { keepMs: 30 * 86_400_000, maxBytes: 64_000_000 },
       fence: {
@@ -214,7 +214,7 @@ describe('precedence', () => {
     assert.equal(config.upstream.url, 'http://flag:3')
     assert.deepEqual(config.listen, { host: '127.0.0.1', port: 3 })
     assert.deepEqual(config.admin, { host: '::1', port: 0 })
-    assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: true })
+    assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: false })
     assert.equal(config.data, 'd')
   })
 
@@ -336,7 +336,7 @@ describe('environment variables', () => {
           FENCING_PROXY_TOKEN_HEADER: 'Eight',
           FENCING_PROXY_STORE_TYPE: 'sqlite',
           FENCING_PROXY_STORE_PATH: '9',
-          FENCING_PROXY_STORE_CREATE: 'false',
+          FENCING_PROXY_STORE_CREATE: 'always',
           FENCING_PROXY_DATA: '10',
           FENCING_PROXY_HISTORY_KEEP: '9999d',
           FENCING_PROXY_HISTORY_MAX_SIZE: '1MB',
@@ -389,7 +389,7 @@ describe('environment variables', () => {
         maxConnectionAgeMs: 8_000,
       },
       token: { header: 'Eight' },
-      store: { type: 'sqlite', path: '9', create: false },
+      store: { type: 'sqlite', path: '9', create: 'always' },
       data: '10',
       history: { keepMs: 9_999 * 86_400_000, maxBytes: 1_000_000 },
       fence: {
@@ -634,7 +634,7 @@ describe('a store that replicas share', () => {
       return configOf(load({ ...routes, store }, { env })).store
     }
     const secret = { FENCING_PROXY_STORE_TYPE: 'postgres', FENCING_PROXY_STORE_SECRET: '/s' }
-    const common = { type: 'postgres', schema: 'fencing', secret: '/s' }
+    const common = { type: 'postgres', schema: 'fencing', secret: '/s', create: false }
     const fresh = { ...common, sessionTtlMs: 5_000 }
     assert.deepEqual(storeOf({ path: 'x.db', create: false }, secret), fresh)
     assert.deepEqual(
@@ -682,7 +682,7 @@ describe('a store that replicas share', () => {
     assert.equal(configOf(load(POSTGRES, { flags })).data, 'd')
     const store = { path: 'elsewhere/x.db' }
     const config = configOf(load({ ...REPLICA, store }, { flags }))
-    assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: true })
+    assert.deepEqual(config.store, { type: 'sqlite', path: join('d', 'fence.db'), create: false })
     assert.equal(configOf(load({ ...REPLICA, store })).data, 'elsewhere')
     const apart = configOf(load({ ...REPLICA, store, data: 'e' }))
     assert.deepEqual(

@@ -8,6 +8,7 @@ import { filesIn, read } from '../support/docs/pages.ts'
 /** If what these warnings say goes on, `status` has this finding. */
 const REPORTED: Readonly<Record<string, Finding['kind']>> = {
   store_error: 'store_failing',
+  store_missing: 'store_failing',
   session_over: 'store_failing',
   marks_lost: 'store_failing',
   'store_warning in src/diagnostics/marks/lost-marks.ts': 'marks_lost',
@@ -34,7 +35,7 @@ const REPORTED: Readonly<Record<string, Finding['kind']>> = {
 
 /** Why nothing lasts after these warnings. */
 const MOMENTARY: Readonly<Record<string, string>> = {
-  store_created: 'Every first start creates a store. If it replaces one, marks_lost reports that.',
+  store_created: 'The settings allow it. If the store replaces another, marks_lost reports that.',
   'scopes_renamed in src/server/events.ts':
     'The wait ends by itself. If marks no longer apply, the condition with this event reports that.',
   released_by_hand: 'An operator has just asked for it. If nobody can write, locked_out follows.',

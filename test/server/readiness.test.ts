@@ -7,6 +7,7 @@ import { assemble } from '../../src/server/assemble.ts'
 import { BUILDERS } from '../../src/server/builders.ts'
 import { stop } from '../../src/server/lifecycle.ts'
 import { configFor, portOf, request, startUpstream, temporaryFolder } from '../support/harness.ts'
+import { createMissingStore } from '../support/new-store.ts'
 
 test('/readyz is 200 only while the data socket accepts connections', async (t) => {
   const folder = await temporaryFolder(t)
@@ -21,7 +22,9 @@ test('/readyz is 200 only while the data socket accepts connections', async (t) 
     isStopping: () => false,
     isUnready: () => false,
     die: assert.ifError,
+    lacksStore: assert.ifError,
   }
+  createMissingStore(config.store)
   const components = await assemble(config, BUILDERS, host)
   t.after(() => stop(components, { unready: () => undefined, began: () => undefined }))
   const { replica, fence, admin, listeners } = components

@@ -26,6 +26,7 @@ import {
 import { startHoldingUpstream } from '../support/holding.ts'
 import { SHORT_WAITS, startProgram } from '../support/program.ts'
 import { CLI } from '../support/built.ts'
+import { createMissingStore } from '../support/new-store.ts'
 
 /** SIGHUP, as an operator uses it: the program reads its configuration again while it works. */
 
@@ -294,6 +295,7 @@ describe('SIGHUP', { concurrency: 2 }, () => {
     const folder = await temporaryFolder(t)
     const file = path.join(folder, 'config.json')
     const store = { path: path.join(folder, 'fence.db') }
+    createMissingStore(store)
     const anywhere = { listen: '127.0.0.1:0', admin: '127.0.0.1:0' }
     await writeFile(
       file,

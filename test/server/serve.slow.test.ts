@@ -38,7 +38,7 @@ async function failsWithMessage(program: Program, expected: RegExp): Promise<voi
 }
 
 describe('start', { concurrency: 2 }, () => {
-  test('says on stdout where it listens, once it does; a fresh store is a warning, a known one is not', async (t) => {
+  test('says on stdout where it listens, once it does', async (t) => {
     const upstream = await startUpstream(t)
     const folder = await temporaryFolder(t)
     const first = await startProgram(t, upstream.url, { folder })
@@ -47,16 +47,11 @@ describe('start', { concurrency: 2 }, () => {
     assert.equal(started?.['level'], 'info')
     assert.equal(started['data'], `127.0.0.1:${first.port}`)
     assert.equal(started['upstream'], upstream.url)
-    const [created] = first.events('store_created')
-    assert.equal(created?.['level'], 'warn')
-    assert.equal(created['path'], path.join(folder, 'fence.db'))
-    assert.match(String(created['msg']), /expected at a first start.*stale tokens/)
     assert.equal(first.stderr, '', 'only a terminal gets plain lines')
     first.child.kill('SIGTERM')
     assert.equal((await first.ended).code, 0)
 
     const second = await startProgram(t, upstream.url, { folder })
-    assert.deepEqual(second.events('store_created'), [])
     assert.deepEqual(second.events('unclean_start'), [])
     assert.equal((await write(second.port, 40)).status, 409)
   })
@@ -138,18 +133,9 @@ describe('start', { concurrency: 2 }, () => {
     assert.equal((await write(first.port, 41)).status, 200)
   })
 
-  test('a missing store with create: false is reported clearly, and none is made', async (t) => {
-    const upstream = await startUpstream(t)
-    const folder = await temporaryFolder(t)
-    const store = { path: path.join(folder, 'fence.db'), create: false }
-    const program = await runProgram(t, upstream.url, { folder, settings: { store } })
-    await failsWithMessage(program, /there is no store .*fence\.db\n +store\.create/)
-    assert.equal(existsSync(store.path), false)
-  })
-
   test('a data folder that cannot be made is reported clearly', { skip: noProc }, async (t) => {
     const upstream = await startUpstream(t)
-    const settings = { store: { path: '/proc/fencing/fence.db' } }
+    const settings = { store: { path: '/proc/fencing/fence.db', create: 'always' } } as const
     const program = await runProgram(t, upstream.url, { settings })
     await failsWithMessage(program, /no folder can be created there; check the path/)
   })

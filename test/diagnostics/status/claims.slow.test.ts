@@ -135,11 +135,11 @@ test('the first lines name a new store that has opened late', async (t) => {
     assert.ok(config.type === 'sqlite')
     const open = () => {
       const error = errors.shift()
-      return error ? Promise.reject(error) : SqliteStore.open(config, events)
+      return error ? Promise.reject(error) : SqliteStore.open({ ...config, create: true }, events)
     }
     return { store: await openOrWait(open, events), created: false, isDeferred: true }
   }
-  const it = await stage(t, {}, {}, { store })
+  const it = await stage(t, { store: { create: 'always' } }, {}, { store })
   await until(() => it.log.some(({ event }) => event === 'store_warning'))
   assert.match(describeBasis(await it.overview()), /It created a new store at 09:14 UTC/)
 })

@@ -23,6 +23,7 @@ import {
   until,
 } from '../../support/harness.ts'
 import { WITHOUT_THREADS } from '../../support/threads.ts'
+import { createMissingStore } from '../../support/new-store.ts'
 
 const JOBS = '/jobs/{job:int}/**'
 const SECRET = 'http://collector.invalid/secret'
@@ -131,6 +132,7 @@ async function createUser(t: TestContext) {
       }
       const config = load()
       assert.equal(config.data, data)
+      createMissingStore(config.store)
       const builders = {
         ...WITHOUT_THREADS,
         log: () => createLog('silent', { write: () => undefined }),

@@ -13,6 +13,7 @@ import { PRUNE_AFTER_MS } from './pruning.ts'
 import { SHUTDOWN_TIMEOUT_MS, type Grantor, type Timeouts } from './settings.ts'
 import { BULK_PATH } from './several.ts'
 import type { StoreSettings } from './store.ts'
+import { createMissingStore } from '../../support/new-store.ts'
 
 /** The run cannot go on, because the sidecar or a part of the test does not work. */
 export class Stuck extends Error {
@@ -60,6 +61,7 @@ export class Sidecar {
     this.#append = append
     this.#name = place.which === undefined ? 'sidecar' : `sidecar-${place.which}`
     this.configure()
+    createMissingStore(settingsOf(place, this.#name).store ?? {})
     const { config } = this
     this.#program =
       broken === undefined

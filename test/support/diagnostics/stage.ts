@@ -14,6 +14,7 @@ import { portOf, request, startUpstream, temporaryFolder, type Ask, type Seen } 
 import { assertSnapshot } from '../snapshot.ts'
 import { PATIENT_CLOCK, WITHOUT_THREADS } from '../threads.ts'
 import { getJson } from '../admin/ask.ts'
+import { createMissingStore } from '../new-store.ts'
 
 process.env['TZ'] = 'UTC'
 
@@ -61,8 +62,10 @@ export async function stage(
   }
   const start = async (changes: object, given: Flags) => {
     const write = (line: string) => void log.push(JSON.parse(line) as Record<string, unknown>)
+    const config = configure(changes, given)
+    if (!('store' in changes)) createMissingStore(config.store)
     const started = await serve(
-      configure(changes, given),
+      config,
       {
         ...WITHOUT_THREADS,
         clock: PATIENT_CLOCK,

@@ -7,6 +7,7 @@ import { CLI } from '../../support/built.ts'
 import { request, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { startProgram } from '../../support/program.ts'
+import { createMissingStore } from '../../support/new-store.ts'
 
 const skip = lacking(['/usr/bin/python3'], 'python3')
 
@@ -18,6 +19,7 @@ test(
     const folder = await temporaryFolder(t)
     const log = path.join(folder, 'log')
     await writeFile(log, '')
+    createMissingStore({ path: path.join(folder, 'fence.db') })
     // The program runs in a terminal of its own. It closes when a line arrives here.
     const script = `
 import os, pty, signal, sys
@@ -60,7 +62,7 @@ print('ended', flush=True)
 )
 
 test(
-  'in a terminal, serve prints three plain lines, and the log stays JSON',
+  'in a terminal, serve says what it fences, and that it has no store; the log stays JSON',
   { skip },
   async (t) => {
     const upstream = await startUpstream(t)
@@ -78,15 +80,16 @@ os.dup2(device, 2)
 os.execv(sys.argv[1], sys.argv[1:])
 `
     const command = ['python3', '-c', script, process.execPath, CLI]
-    const program = await startProgram(t, upstream.url, { command })
-    await until(() => program.stderr.split('\n').length > 3, 'the lines are there')
-    assert.deepEqual(program.stderr.split('\r\n'), [
+    const program = await startProgram(t, upstream.url, { command, withoutStore: true })
+    await until(() => program.stderr.includes('--generation N'), 'the lines are there')
+    assert.deepEqual(program.stderr.split('\r\n').slice(0, 5), [
       `fencing-proxy: listening for HTTP on 127.0.0.1:${program.port}, in front of ${upstream.url}`,
       'fencing-proxy: fencing writes to /jobs/{job}/**',
       `fencing-proxy: the web UI is at http://127.0.0.1:${program.adminPort}`,
       `fencing-proxy: only this machine can connect. For other machines, pass --listen 0.0.0.0:${program.port}, and use the setting clients to limit who can own a scope`,
-      '',
+      `fencing-proxy: fenced writes get 503, because there is no store ${path.dirname(program.file)}/fence.db`,
     ])
+    assert.match(program.stderr, /^ +fencing-proxy store init --config \S+ --data \S+\r$/m)
     assert.equal((await request(program.adminPort, { path: '/overview' })).status, 200)
     assert.equal(program.events('started').length, 1)
   },

@@ -13,6 +13,7 @@ import { lacking } from '../../support/needs.ts'
 import { OWNER } from './load.ts'
 import type { Core, Programs } from './programs.ts'
 import type { Runtime } from './runtime.ts'
+import { createMissingStore } from '../../support/new-store.ts'
 
 const NDK = '/usr/lib/nginx/modules/ndk_http_module.so'
 const LUA = '/usr/lib/nginx/modules/ngx_http_lua_module.so'
@@ -76,6 +77,7 @@ export function startSidecar(
     const config = path.join(data, 'fencing.yaml')
     // Connections stay open between turns, as they do in the other servers.
     writeFileSync(config, stringify({ routes, leases, upstream: { keepAlive: '1h' } }))
+    createMissingStore({ path: path.join(data, 'fence.db') })
     const start = async () => {
       const [port, admin] = [await freePort(), await freePort()]
       const serve = [node, ...FLAGS, cli, 'serve']

@@ -7,6 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { holdsWithin, type Condition } from '../../support/poll.ts'
 import { isStopped } from '../../support/stopped.ts'
 import type { TimedEvent, DemoEvent, WorkerName } from './events.ts'
+import { createMissingStore } from '../../support/new-store.ts'
 
 /** Something else happened than the demo claims. */
 export class Disproved extends Error {
@@ -115,6 +116,7 @@ export async function startSidecar(
 ): Promise<Sidecar> {
   folder ??= mkdtempSync(join(tmpdir(), 'fencing-proxy-demo-'))
   const data = mkdtempSync(join(folder, 'data-'))
+  createMissingStore({ path: join(data, 'fence.db') })
   const log: LogLine[] = []
   const args = ['serve', '--upstream', upstream, '--scope', '/jobs/{job:int}/**']
   const places = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--data', data]

@@ -7,6 +7,7 @@ import { createForwarder } from '../../../../src/core/proxy/upstream/http1/forwa
 import { createLog } from '../../../../src/base/log.ts'
 import { serve } from '../../../../src/server/serve.ts'
 import { STREAMING, configFor, portOf, until } from '../../../support/harness.ts'
+import { createMissingStore } from '../../../support/new-store.ts'
 
 /**
  * The program that abort.slow.test.ts pauses: a proxy, and a client that uploads through it. The upstream
@@ -33,7 +34,9 @@ async function isQueued(): Promise<boolean> {
 
 /** The body of the last upload has arrived at the proxy. */
 let arrived = false
-const running = await serve(configFor(url, dataFolder, STREAMING), {
+const config = configFor(url, dataFolder, STREAMING)
+createMissingStore(config.store)
+const running = await serve(config, {
   log: () => createLog('silent', { write: () => undefined }),
   forwarder(settings) {
     const connect = connectorTo(settings)
