@@ -1,6 +1,10 @@
 # A legacy API with three replicas behind one fence. The injector must be installed.
 # If the API already has marks on a claim, use annotated-sqlite.yaml, or follow
-# "Changing the store" in the manual before you apply this file. A new store does not know the old owners.
+# "Changing the store" in the manual.
+#
+# Without a store, the proxy refuses fenced writes. If the API has never been fenced, create the store
+# once, when a new Pod runs:
+#   kubectl exec POD -c fencing-proxy -- fencing-proxy store init
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -34,9 +34,13 @@ function isDue(time: string, now: number): boolean {
   return leftMs > 0 && leftMs <= WINDOW_MS
 }
 
+export function isDistant(time: string, now: number): boolean {
+  return Date.parse(time) - now > WINDOW_MS
+}
+
 export function creationWarnings({ create, createUntil }: Creation, now: number): string[] {
   if (create === 'always') return [ALWAYS]
-  if (createUntil === undefined || Date.parse(createUntil) - now <= WINDOW_MS) return []
+  if (createUntil === undefined || !isDistant(createUntil, now)) return []
   return [
     `store.createUntil is ${createUntil}, which was more than 24 hours away when the setting was read. It counts only in its last 24 hours, and would then replace a lost store, so that stale writes pass. Set a nearer time, or remove it.`,
   ]

@@ -1,4 +1,6 @@
 # cert-manager issues and renews the certificate, and gives its CA to the API server.
+# A sidecar needs a store. If its API has never been fenced, create that once, in one Pod:
+#   kubectl exec POD -c fencing-proxy -- fencing-proxy store init
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,6 +1,8 @@
 # For Kubernetes 1.21 to 1.27, with a supplied certificate. These servers cannot choose Pods by
 # annotations, so a Pod also needs the label fencing-proxy.io/inject: "true". Without it the Pod starts
 # unfenced: these servers have no ValidatingAdmissionPolicy that would refuse it.
+# A sidecar needs a store. If its API has never been fenced, create that once, in one Pod:
+#   kubectl exec POD -c fencing-proxy -- fencing-proxy store init
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,5 +1,7 @@
 # You supply the certificate: put tls.crt (for fencing-proxy-injector.fencing-proxy.svc), tls.key and
 # ca.crt beside this file. Do not commit tls.key: anyone with it can change what runs in this cluster.
+# A sidecar needs a store. If its API has never been fenced, create that once, in one Pod:
+#   kubectl exec POD -c fencing-proxy -- fencing-proxy store init
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
