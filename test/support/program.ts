@@ -8,7 +8,7 @@ import type { Readable } from 'node:stream'
 import type { FileSettings } from '../../src/config/config.ts'
 import { portOf, request, temporaryFolder, until, type Lifetime } from './harness.ts'
 import { CLI } from './built.ts'
-import { createMissingStore } from './new-store.ts'
+import { createMissingStore, createSharedStore } from './new-store.ts'
 
 /** The settings of a file, all optional. By default, `upstream.url` is the URL that the program was started with. */
 export type Settings = Partial<Omit<FileSettings, 'upstream'>> & {
@@ -73,7 +73,7 @@ export interface Circumstances {
   readonly cli?: string
   /** How another installation of the program is started. */
   readonly command?: readonly string[]
-  /** Otherwise a missing SQLite store is created first, as by `store init`. */
+  /** Otherwise a missing store is created first, as by `store init`. */
   readonly withoutStore?: boolean
 }
 
@@ -102,6 +102,9 @@ export async function runProgram(
   const { store } = initial
   if (cli === CLI && !withoutStore && store !== undefined && 'path' in store)
     createMissingStore(store)
+  // If the store cannot be created, the program reports the cause.
+  if (cli === CLI && !withoutStore && IS_SHARED.has(store?.type))
+    await createSharedStore(store).catch(() => undefined)
   const [executable = '', ...args] = command ?? [process.execPath, cli]
   const spawnedAt = performance.now()
   const child = spawn(executable, [...args, 'serve', '--config', file], {

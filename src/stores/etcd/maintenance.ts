@@ -12,7 +12,7 @@ import { ignoreStoreError, StoreError } from '../../core/store/store.ts'
 import type { Send } from './link.ts'
 import { atLeast, is, readMark, tokenIn, writeMark, writeRaiser, type Keys } from './records.ts'
 import { scanKeys } from './scan.ts'
-import { isStill, stateOf, writeState } from './state.ts'
+import { IS_GONE, isStill, lacksStore, stateOf, writeState } from './state.ts'
 import {
   bytes,
   found,
@@ -99,8 +99,9 @@ export class EtcdMaintenance implements Maintenance {
     const keys = this.#keys
     const folders = [keys.marks, keys.spent, keys.raisers, keys.setters, keys.leases]
     for (let tries = 0; tries < MAX_TRIES; tries++) {
-      const { state, stateRow, hasOlderVersion, revision } = await this.#read()
+      const { isNew, state, stateRow, hasOlderVersion, revision } = await this.#read()
       if (hasOlderVersion) throw new StoreError(OLDER_VERSION)
+      if (isNew) throw new StoreError(IS_GONE)
       const rises = (state.issueFloor ?? -1n) < floor
       const deletions = marks.map((mark) =>
         this.#ifUnused(
@@ -153,10 +154,13 @@ export class EtcdMaintenance implements Maintenance {
 
   async #read() {
     const { state, about } = this.#keys
-    const { responses, header } = await this.#send({ success: [get(state), getAll(about)] })
+    const reads = [get(state), getAll(about)]
+    const request = { compare: lacksStore(this.#keys), success: reads, failure: reads }
+    const { succeeded, responses, header } = await this.#send(request)
     const [stateRow] = found(responses[0])
     const sessions = rowsBelow(about, responses[1])
     return {
+      isNew: succeeded,
       state: stateOf(stateRow),
       stateRow,
       sessions,

@@ -10,8 +10,8 @@ import * as z from 'zod'
 import type { Floors } from '../../core/store/maintenance.ts'
 import { StoreError } from '../../core/store/store.ts'
 import type { KeyValue } from './etcd_pb.ts'
-import { digits, parse, tokenIn } from './records.ts'
-import { equals, text, unchanged, type Comparison } from './txn.ts'
+import { digits, parse, tokenIn, type Keys } from './records.ts'
+import { equals, noneSince, put, text, txn, unchanged, type Comparison, type Op } from './txn.ts'
 
 const FIRST_VERSION = 1
 const PRUNED_VERSION = 2
@@ -22,6 +22,9 @@ const PRUNED_VERSION = 2
  * is not a number, and prints the first 32 characters of the value.
  */
 const NOT_A_NUMBER = ' (pruned: run a newer version)'
+
+/** Only `initialize`, a halt, a resume or the marker of a migration may write a new store's state. */
+export const IS_GONE = 'the store has disappeared from etcd while this command was running'
 
 export interface State extends Floors {
   /** Why commits are refused. */
@@ -61,6 +64,21 @@ export function stateOf(row: KeyValue | undefined): State {
 export function isStill(key: string, row: KeyValue | undefined): Comparison[] {
   if (row === undefined) return [unchanged(key, 0n)]
   return [unchanged(key, row.modRevision), equals(key, row.value)]
+}
+
+/**
+ * Checks that the store is new. Early releases wrote no state, so a session, the record of one, or a
+ * mark counts too. etcd stops at the first false comparison, so it seldom reads a folder.
+ */
+export function lacksStore(keys: Keys): Comparison[] {
+  const folders = [keys.sessions, keys.evicted, keys.marks]
+  return [unchanged(keys.state, 0n), ...folders.map((folder) => noneSince(folder, 0n))]
+}
+
+/** Gives the store of an early release its state. Succeeds, and does nothing, if the store is new. */
+export function addStateUnlessNew(keys: Keys): Op {
+  const add = txn([unchanged(keys.state, 0n)], [put(keys.state, writeState({}))])
+  return txn(lacksStore(keys), [], [add])
 }
 
 function readState(value: string): State {

@@ -1,4 +1,5 @@
 /** What is explored: the protocol under each kind of fault, and each defect under the fewest that show it. */
+import { CREATION_DEFECTS, creationModel, type CreationDefect } from './creation.ts'
 import { explore, type Result } from './explore.ts'
 import { leaderModel, type LeaderDefect } from './leader.ts'
 import { protocolModel } from './protocol.ts'
@@ -94,6 +95,11 @@ function rollback(defect?: RollbackDefect): Case {
   return { name: defect ?? 'rollback', expected, run: () => explore(rollbackModel(defect)) }
 }
 
+function creation(defect?: CreationDefect): Case {
+  const expected = defect === undefined ? 'holds' : 'unsafe'
+  return { name: defect ?? 'creation', expected, run: () => explore(creationModel(defect)) }
+}
+
 export const CASES: readonly Case[] = [
   protocol('crash-and-stop', { crashes: 1, stops: 1 }),
   protocol('pause', { pauses: 1 }),
@@ -138,6 +144,8 @@ export const CASES: readonly Case[] = [
   ...FLOOR_DEFECTS.map(floor),
   rollback(),
   ...ROLLBACK_DEFECTS.map(rollback),
+  creation(),
+  ...CREATION_DEFECTS.map(creation),
 ]
 
 /** These run only when they are named. */

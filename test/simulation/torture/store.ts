@@ -8,6 +8,7 @@ import { rm } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import type { FileSettings } from '../../../src/config/config.ts'
+import { createSharedStore } from '../../support/new-store.ts'
 import { startEtcd } from '../../support/stores/etcd/server.ts'
 import { startPostgres } from '../../support/stores/postgres/server.ts'
 import { Link, type LinkWeather } from './link.ts'
@@ -160,6 +161,7 @@ async function run(): Promise<void> {
   const links = Array.from({ length: Number(sidecars) }, () => new Link(new Random(random.seed())))
   const settings = []
   for (const link of links) settings.push(await servers.settingsFor(link))
+  await createSharedStore(settings[0])
   process.on('message', ({ id, told }: Asked) => {
     faults.push(obey(told, servers, links).then(() => tell({ say: 'done', id }), fail))
   })

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { StoreError, type StoreEvents } from '../../../src/core/store/store.ts'
-import { openPostgres } from '../../../src/stores/postgres/postgres.ts'
 import type { PostgresSettings } from '../../../src/stores/postgres/settings.ts'
 import { Replica } from '../../support/stores/session.ts'
+import { openPostgres } from '../../support/stores/open.ts'
 
 let names = 0
 export const newName = () => `fence_${names++}`

@@ -2,12 +2,12 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { mock } from 'node:test'
 import pg from 'pg'
 import { Connection } from '../../../src/stores/postgres/connection.ts'
-import { openPostgres } from '../../../src/stores/postgres/postgres.ts'
 import { query } from '../../../src/stores/postgres/session.ts'
 import { until, type Lifetime } from '../../support/harness.ts'
 import type { Subject } from '../concurrency.ts'
 import type { Call } from '../concurrent-cases.ts'
 import { QUIET } from '../../support/stores/session.ts'
+import { openPostgres } from '../../support/stores/open.ts'
 
 /** A call in a transaction that is still open. */
 interface Running {

@@ -68,6 +68,7 @@ export function recoveryContract(open: (t: TestContext) => Promise<SharedStore>)
     for (const floor of [token('2.0'), token('1.0'), undefined]) {
       await store.halt('for a test', floor)
       assert.deepEqual(await store.inspect(), {
+        isNew: false,
         isHalted: true,
         floor: token('2.0'),
         sealingKey: undefined,

@@ -3,6 +3,7 @@ import { readdirSync } from 'node:fs'
 import { test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { problem, request, until, write } from '../../support/harness.ts'
+import { createSharedStore } from '../../support/new-store.ts'
 import { SHORT_WAITS, type Started } from '../../support/program.ts'
 import { isReady, overEach, startFleet, TTL_MS } from './fleet.ts'
 
@@ -72,6 +73,7 @@ overEach(1, (server) => {
 
   test('a replica that starts while the store is away serves reads, and is ready with the first response', async (t) => {
     const fleet = await startFleet(t, server(), SHORT_WAITS)
+    await createSharedStore(fleet.store)
     await server().kill()
     const replica = await fleet.start()
     assert.ok(await readPasses(replica))

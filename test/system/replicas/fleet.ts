@@ -80,6 +80,8 @@ export interface Begun {
 }
 
 export interface Fleet {
+  /** The first start of this build creates it. */
+  readonly store: SharedStore
   readonly upstream: Upstream
   /** Writes in the order in which they began to arrive. */
   readonly begun: Begun[]
@@ -119,6 +121,7 @@ export async function startFleet(
       },
     })
   return {
+    store,
     upstream,
     begun,
     held,

@@ -4,6 +4,7 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { readMetric, request, temporaryFolder, until, write } from '../../support/harness.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
+import { createSharedStore } from '../../support/new-store.ts'
 import { SHORT_WAITS } from '../../support/program.ts'
 import { isReady, startFleet } from './fleet.ts'
 
@@ -20,7 +21,6 @@ test(
     await writeFile(rules, `host all fence 127.0.0.1/32 scram-sha-256\n${others}`)
     await server.sql('SELECT pg_reload_conf()')
     const passwordFile = path.join(await temporaryFolder(t), 'password')
-    await writeFile(passwordFile, 'wrong')
     const url = server.url.replace('postgres@', 'fence@')
     const fleet = await startFleet(
       t,
@@ -29,6 +29,9 @@ test(
       },
       SHORT_WAITS,
     )
+    await writeFile(passwordFile, 'right')
+    await createSharedStore(fleet.store)
+    await writeFile(passwordFile, 'wrong')
     const replica = await fleet.start()
     const why = async () => (await request(replica.adminPort, { path: '/readyz' })).body
     await until(async () => (await why()).includes('password authentication failed'))

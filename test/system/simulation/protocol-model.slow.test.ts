@@ -23,6 +23,9 @@ for (const name of [
   'rollback',
   'eviction-hides-loss',
   'resume-is-a-loss',
+  'creation',
+  'lift-before-marker',
+  'new-store-is-no-loss',
 ]) {
   const skip = LONG.includes(name) && LONG_ROUND
   test(`the protocol model gives the expected verdict for ${name}`, { skip }, () => {

@@ -3,9 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { statSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { openEtcd } from '../../../src/stores/etcd/etcd.ts'
 import { batches } from '../../../src/core/store/pages.ts'
-import { openPostgres } from '../../../src/stores/postgres/postgres.ts'
 import { SqliteStore } from '../../../src/stores/sqlite/sqlite.ts'
 import type { Store } from '../../../src/core/store/store.ts'
 import { startEtcd } from '../../support/stores/etcd/server.ts'
@@ -13,6 +11,7 @@ import { join, pruneAll } from '../../support/stores/maintenance.ts'
 import { startPostgres } from '../../support/stores/postgres/server.ts'
 import { QUIET, raise, terms, token, type Replica } from '../../support/stores/session.ts'
 import { temporaryFolder } from '../../support/harness.ts'
+import { openEtcd, openPostgres } from '../../support/stores/open.ts'
 
 const JOBS = Number(process.argv[2] ?? 20_000)
 const ROUNDS = 3

@@ -33,10 +33,11 @@ export class FirstSession {
 
   /**
    * Whether requests should still wait. A store error does not end the wait, because a cold start
-   * can make the first attempt time out.
+   * can make the first attempt time out. A missing store does, because only an operator can help.
    */
   get isAwaited(): boolean {
-    return !this.#status.hasBegun && this.#clock.now() < this.#deadline
+    const { hasBegun, lacksStore } = this.#status
+    return !hasBegun && !lacksStore && this.#clock.now() < this.#deadline
   }
 
   /** Resolves to whether the session has opened in time. */

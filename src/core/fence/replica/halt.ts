@@ -57,10 +57,10 @@ export class Halt {
 
   /** Begins or ends the halt, according to the store's present state. */
   update(inspection: Inspection): void {
-    const { isHalted, floor, sealingKey } = inspection
+    const { isNew, isHalted, floor, sealingKey } = inspection
     const [known, stored] = [this.#floor ?? 0n, floor ?? 0n]
     this.#floor = highest(this.#floor, floor)
-    if (stored < known) {
+    if (stored < known || (isNew && this.#session !== undefined)) {
       this.#state = 'unrecorded'
     } else if (isHalted) {
       this.#state = 'recorded'

@@ -1,4 +1,5 @@
 import type { Lifetime } from '../../../support/harness.ts'
+import { createSharedStore } from '../../../support/new-store.ts'
 import { startEtcd } from '../../../support/stores/etcd/server.ts'
 import { startPostgres } from '../../../support/stores/postgres/server.ts'
 import type { Link } from '../link.ts'
@@ -23,14 +24,17 @@ export class SharedStores {
   ): Promise<StoreSettings> {
     const sessionTtl = `${sessionTtlMs}ms`
     if (type === 'postgres') {
-      const { port } = await (this.#postgres ??= startPostgres(this.#lifetime))
+      const { port, url: direct } = await (this.#postgres ??= startPostgres(this.#lifetime))
+      await createSharedStore({ type, url: direct, schema: namespace })
       const url = `postgres://postgres@127.0.0.1:${await link.to(port)}/postgres`
       return { type, url, schema: namespace, sessionTtl }
     }
     const etcd = await (this.#etcd ??= startEtcd(this.#lifetime, { members: 1 }))
+    const prefix = `/${namespace}/`
+    await createSharedStore({ type, endpoints: etcd.endpoints, prefix })
     const ports = await Promise.all(etcd.endpoints.map((url) => link.to(Number(new URL(url).port))))
     const endpoints = ports.map((port) => `http://127.0.0.1:${port}`)
-    return { type, endpoints, prefix: `/${namespace}/`, sessionTtl }
+    return { type, endpoints, prefix, sessionTtl }
   }
 
   async stop(): Promise<void> {

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { after, test, type TestContext } from 'node:test'
-import { openEtcd } from '../../../../src/stores/etcd/etcd.ts'
 import { FLOOR_TAG } from '../../../../src/core/store/metadata.ts'
 import { concurrencyContract, type Subject } from '../../../stores/concurrency.ts'
 import { overlapInEtcd } from '../../../stores/etcd/overlap.ts'
 import { NO_ETCD, startEtcd } from '../../../support/stores/etcd/server.ts'
 import { join } from '../../../support/stores/maintenance.ts'
 import { QUIET, raise, Replica, resumeNow, terms, token } from '../../../support/stores/session.ts'
+import { openEtcd } from '../../../support/stores/open.ts'
 
 if (NO_ETCD === false) {
   const etcd = await startEtcd({ after })

@@ -1,8 +1,8 @@
 import { after, test } from 'node:test'
-import { openEtcd } from '../../../../src/stores/etcd/etcd.ts'
 import { storeContract } from '../../../support/stores/contract.ts'
 import { NO_ETCD, startEtcd } from '../../../support/stores/etcd/server.ts'
 import { QUIET } from '../../../support/stores/session.ts'
+import { openEtcd } from '../../../support/stores/open.ts'
 
 if (NO_ETCD === false) {
   const { endpoints } = await startEtcd({ after })

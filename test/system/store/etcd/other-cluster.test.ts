@@ -3,11 +3,11 @@ import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { describe, test, type TestContext } from 'node:test'
 import { KEY_BYTES } from '../../../../src/core/store/store.ts'
-import { openEtcd } from '../../../../src/stores/etcd/etcd.ts'
 import { joinToken } from '../../../../src/base/token.ts'
 import { NO_ETCD, startEtcd, type EtcdCluster } from '../../../support/stores/etcd/server.ts'
 import { QUIET, Replica, terms, token } from '../../../support/stores/session.ts'
 import { startSwitch } from '../../../support/stores/switch.ts'
+import { openEtcd } from '../../../support/stores/open.ts'
 
 const SCOPE = '/jobs/1'
 const OTHER_CLUSTER = /one cluster/

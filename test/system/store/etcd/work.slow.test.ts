@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict'
 import { after, test, type TestContext } from 'node:test'
 import { EtcdConnection } from '../../../../src/stores/etcd/connection.ts'
-import { openEtcd } from '../../../../src/stores/etcd/etcd.ts'
 import { inGroups, put, text, type Op } from '../../../../src/stores/etcd/txn.ts'
 import type { Notice } from '../../../../src/core/store/store.ts'
 import { NO_ETCD, startEtcd } from '../../../support/stores/etcd/server.ts'
 import { QUIET, raise, Replica, token } from '../../../support/stores/session.ts'
 import { until } from '../../../support/harness.ts'
+import { openEtcd } from '../../../support/stores/open.ts'
 
 function rangesIn(ops: readonly Op[] = []): string[] {
   return ops.flatMap(({ request }) => {

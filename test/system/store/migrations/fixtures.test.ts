@@ -3,7 +3,6 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, describe, test } from 'node:test'
-import { openEtcd } from '../../../../src/stores/etcd/etcd.ts'
 import { join as joinNew, open, refusal } from '../../../stores/postgres/client.ts'
 import {
   assertLeaseGoesOn,
@@ -26,6 +25,7 @@ import { run } from '../../../support/stores/migration.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../../support/stores/postgres/server.ts'
 import { QUIET, resumeNow } from '../../../support/stores/session.ts'
 import { siteOf } from '../../../support/stores/site.ts'
+import { openEtcd } from '../../../support/stores/open.ts'
 
 describe('in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
   const server = await startPostgres({ after })

@@ -7,7 +7,7 @@ import { promisify } from 'node:util'
 import { CLI } from '../../../support/built.ts'
 import { command } from '../../../support/cli/operator.ts'
 import { startUpstream, until, write } from '../../../support/harness.ts'
-import { startProgram } from '../../../support/program.ts'
+import { SHORT_WAITS, startProgram } from '../../../support/program.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../../support/stores/postgres/server.ts'
 
 const run = promisify(execFile)
@@ -20,7 +20,7 @@ test(
     await server.sql('CREATE ROLE guest LOGIN')
     const url = `postgres://guest@127.0.0.1:${server.port}/postgres`
     const proxy = await startProgram(t, (await startUpstream(t)).url, {
-      settings: { store: { type: 'postgres', url, schema: 'jobs' } },
+      settings: { ...SHORT_WAITS, store: { type: 'postgres', url, schema: 'jobs' } },
     })
     let printed = ''
     await until(async () => {
@@ -33,6 +33,7 @@ test(
     const args = printed.replace('ROLE', 'guest').split(' ')
     const { stdout } = await run(process.execPath, [CLI, ...args], { cwd: path.sep })
     await server.sql(stdout)
+    await run(process.execPath, [CLI, 'store', 'init', '--config', proxy.file])
     await until(async () => (await write(proxy.port, 1)).status === 200)
 
     await server.sql('REVOKE USAGE ON SCHEMA jobs FROM guest')

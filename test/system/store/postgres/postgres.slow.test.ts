@@ -1,5 +1,4 @@
 import { after, before, describe } from 'node:test'
-import { openPostgres } from '../../../../src/stores/postgres/postgres.ts'
 import { storeContract } from '../../../support/stores/contract.ts'
 import {
   startPostgres,
@@ -7,6 +6,7 @@ import {
   type PostgresServer,
 } from '../../../support/stores/postgres/server.ts'
 import { QUIET } from '../../../support/stores/session.ts'
+import { openPostgres } from '../../../support/stores/open.ts'
 
 let schemas = 0
 /** A schema for each test, with a name that has to be quoted. */

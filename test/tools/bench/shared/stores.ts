@@ -5,6 +5,7 @@ import { EtcdConnection } from '../../../../src/stores/etcd/connection.ts'
 import { Keys, writeLease, writeMark } from '../../../../src/stores/etcd/records.ts'
 import { inGroups, put } from '../../../../src/stores/etcd/txn.ts'
 import { postgresSchema } from '../../../../src/stores/postgres/schema.ts'
+import { createSharedStore } from '../../../support/new-store.ts'
 import { startEtcd } from '../../../support/stores/etcd/server.ts'
 import { startPostgres } from '../../../support/stores/postgres/server.ts'
 import type { Lifetime } from '../../../support/harness.ts'
@@ -52,6 +53,7 @@ export async function postgres(t: Lifetime, finished: number) {
       }
     },
   }
+  await createSharedStore(store.settings)
   return { ...store, server }
 }
 
@@ -62,6 +64,7 @@ export async function etcd(t: Lifetime, finished: number): Promise<StoreServer> 
   const [member] = cluster.members
   assert.ok(member?.pid !== undefined)
   const settings = { endpoints: cluster.endpoints, prefix: '/fence/' }
+  await createSharedStore({ type: 'etcd', ...settings })
   const { marks, leases } = new Keys(settings.prefix)
   const connection = new EtcdConnection(settings)
   t.after(() => connection.close())
