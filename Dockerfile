@@ -67,7 +67,9 @@ ENV MALLOC_TRIM_THRESHOLD_=131072
 WORKDIR /var/lib/fencing-proxy
 # Any other user works as well if its group is 0, as on OpenShift.
 USER 65532:65532
-# Holds the marks. They are lost with the container unless this volume outlives it.
+# Holds the marks. They are lost with the container unless this volume outlives it. The proxy never creates
+# its store. If the API has never been fenced, run this once:
+#   docker run --rm -v VOLUME:/var/lib/fencing-proxy IMAGE store init --data /var/lib/fencing-proxy
 VOLUME ["/var/lib/fencing-proxy"]
 # Makes the data port listen on every address by default, so that it can be published.
 ENV FENCING_IMAGE=true

@@ -10,6 +10,7 @@ import { stop } from '../support/cli/operator.ts'
 import { leased, release } from '../support/lease/asks.ts'
 import { CLI } from '../support/built.ts'
 import { request, startUpstream, temporaryFolder, until } from '../support/harness.ts'
+import { createMissingStore } from '../support/new-store.ts'
 import { SHORT_WAITS, startProgram } from '../support/program.ts'
 import { shows } from '../support/docs/excerpt.ts'
 import { captures, read, samplesOf, section } from '../support/docs/pages.ts'
@@ -46,6 +47,7 @@ async function installed(t: TestContext) {
       command: ['env', '-C', folder, process.execPath, CLI],
       settings: { store: {}, data, ...SHORT_WAITS },
     })
+  createMissingStore({ path: path.join(folder, 'data/fence.db') })
   const proxy = await start()
   await symlink(proxy.file, path.join(folder, 'fencing.yaml'))
   const write = (job: number, token: number) =>

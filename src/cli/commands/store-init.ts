@@ -1,7 +1,8 @@
 /** `fencing-proxy store init`. It fails if there is a store, so that it cannot stay in a start script. */
 import type { Explanation } from '../../base/explanation.ts'
-import type { Config } from '../../config/config.ts'
+import { DATA, type Config } from '../../config/config.ts'
 import { nameOfStore } from '../../config/store.ts'
+import { INSTALLED_DATA } from '../../config/volume.ts'
 import { StoreError } from '../../core/store/store.ts'
 import { findOtherStores } from '../../server/unused-store.ts'
 import { retry } from '../../stores/command-session.ts'
@@ -15,9 +16,9 @@ interface Host {
   fail(kind: 'failed', message: string | Explanation): void
 }
 
-export async function runInit(host: Host, config: Config): Promise<void> {
-  const { store, data } = withInstalledData(config)
+export async function runInit(host: Host, config: Config, hasDataFlag: boolean): Promise<void> {
   try {
+    const { store, data } = hasDataFlag ? config : withCertainData(config)
     if (store.type === 'sqlite') await initializeSqlite(store.path, data)
     else await initializeShared(store, (message) => host.say(message))
     host.say(`created the store ${nameOfStore(store)}`)
@@ -25,6 +26,24 @@ export async function runInit(host: Host, config: Config): Promise<void> {
     if (!(error instanceof StoreError || error instanceof CommandError)) throw error
     host.fail('failed', explainFailure(error))
   }
+}
+
+/**
+ * On a machine with the service, the store may be meant for it, or for a proxy in this directory. A
+ * wrong guess could replace the service's lost store with an empty one. The image leaves no doubt,
+ * because it works in the installed directory.
+ */
+function withCertainData(config: Config): Config {
+  const installed = withInstalledData(config)
+  if (installed.store === config.store) return config
+  if (process.cwd() === INSTALLED_DATA) return installed
+  throw new CommandError({
+    fact: `the store could be meant for ${DATA} or for ${INSTALLED_DATA}. Nothing was changed`,
+    notes: [
+      `For a proxy that you start in this directory, repeat the command with --data ${DATA}.`,
+      `For the service, repeat it with --data ${INSTALLED_DATA}.`,
+    ],
+  })
 }
 
 async function initializeSqlite(path: string, data: string): Promise<void> {

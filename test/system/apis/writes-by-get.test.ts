@@ -12,7 +12,7 @@ import { freePort } from '../../support/free-port.ts'
 import { request, startUpstream, temporaryFolder, type Ask } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { startProgram } from '../../support/program.ts'
-import { ends, startScript, waitFor } from '../recipes/script.ts'
+import { ends, execLast, startScript, waitFor } from '../recipes/script.ts'
 import { AUTHORIZED, lackingTomcat, LOGIN, startTomcat } from './tomcat.ts'
 
 const SAMPLES = new Map(samplesOf(read('docs/routes/writes-by-get.md')))
@@ -52,7 +52,7 @@ async function serve(t: TestContext, tomcat: number, file: string, flags = '') {
   await writeFile(path.join(folder, 'shop.war'), EMPTY_WAR)
   const start = (command: string, env: NodeJS.ProcessEnv) =>
     startScript(t, ['bash', '-c', command], folder, env)
-  const proxy = start(`exec ${sample('serve').trim()} ${flags}`, {
+  const proxy = start(`${execLast(sample('serve'))} ${flags}`, {
     FENCING_PROXY_LISTEN: `127.0.0.1:${port}`,
     FENCING_PROXY_ADMIN: '127.0.0.1:0',
   })

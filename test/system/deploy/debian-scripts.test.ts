@@ -12,6 +12,7 @@ import {
 } from 'node:fs'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
+import { read, samplesOf } from '../../support/docs/pages.ts'
 import { temporaryFolder } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 
@@ -150,5 +151,21 @@ describe("the address of the Debian package's socket", { skip }, () => {
     it.run('postrm', 'purge')
     it.run('postrm', 'purge')
     assert.deepEqual(it.addresses(), ['127.0.0.1:8080', '/run/fence.sock'])
+  })
+})
+
+describe("the Debian package's advice to create a store", { skip }, () => {
+  test('follows a new installation, and is the command of the manual and the unit', async (t) => {
+    const it = await machine(t, [])
+    const init = new Map(samplesOf(read('docs/deploy/service.md'))).get('init') ?? assert.fail()
+    assert.ok(it.run('postinst', 'configure').includes(init))
+    assert.ok(read('deploy/systemd/fencing-proxy.service').includes(init))
+    assert.ok(!existsSync(it.at('var')))
+  })
+
+  test('is left out if an earlier installation has left a store', async (t) => {
+    const it = await machine(t, [])
+    it.save('var/lib/fencing-proxy/fence.db', 'marks')
+    assert.equal(it.run('postinst', 'configure'), '')
   })
 })

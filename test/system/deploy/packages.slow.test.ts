@@ -17,10 +17,13 @@ import { VERSION, makePackages, whyNoDebianPackage } from '../../../deploy/relea
 const made = process.env['PACKAGES']
 const packages = made ?? (await temporaryFolder({ after }))
 
-/** The program serves, refuses a stale write, and stops cleanly. */
+/** The program creates its store, serves, refuses a stale write, and stops cleanly. */
 async function tryProgram(t: TestContext, command: readonly string[]): Promise<void> {
   const upstream = await startUpstream(t)
-  const program = await startProgram(t, upstream.url, { command })
+  const folder = await temporaryFolder(t)
+  const [executable = '', ...args] = command
+  await promisify(execFile)(executable, [...args, 'store', 'init', '--data', folder])
+  const program = await startProgram(t, upstream.url, { command, folder, withoutStore: true })
   assert.equal((await write(program.port, 42)).status, 200)
   assert.equal((await write(program.port, 41)).status, 409)
   program.child.kill('SIGTERM')

@@ -11,6 +11,7 @@ import { loadConfig } from '../../../src/config/config.ts'
 import { leased, renew } from '../../support/lease/asks.ts'
 import { portOf, request, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
+import { createMissingStore } from '../../support/new-store.ts'
 import { CLI } from '../../support/built.ts'
 
 const ANALYZE = '/usr/bin/systemd-analyze'
@@ -64,6 +65,7 @@ async function startWithSockets(t: TestContext, sockets: string, more: object = 
     ...more,
   }
   writeFileSync(config, JSON.stringify(settings))
+  if (!('store' in more)) createMissingStore({ path: path.join(folder, 'fence.db') })
   const command = [process.execPath, CLI, 'serve', '--config', config]
   const child = spawn('python3', ['test/deploy/systemd.py', sockets, ...command])
   const lines: string[] = []

@@ -3,7 +3,7 @@
  * a mark, or shorten a wait. systemd and Docker are represented by the command lines that they would run.
  */
 import assert from 'node:assert/strict'
-import { appendFile, copyFile, mkdir, readFile, rename, symlink, writeFile } from 'node:fs/promises'
+import { copyFile, mkdir, readFile, rename, symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { parse, stringify } from 'yaml'
@@ -29,11 +29,12 @@ function sample(page: string, heading: string, name: string): string {
 }
 
 const START = '3. Start the service, and check its marks'
-const CREATE = '4. Make a missing store an error'
+const STORE = '2. Create or move the store'
 
 const [service = ''] = captures(read('deploy/systemd/fencing-proxy.service'), /^ExecStart=(.*)$/gm)
 const settings = sample(SERVICE, '1. Put the flags in one file', 'config.yaml')
-const move = sample(SERVICE, '2. Move the store', 'move')
+const init = sample(ADOPTION, '3. Observe', 'init')
+const move = sample(SERVICE, STORE, 'move')
 
 /** Where the guide differs for external tokens: "Take the same steps without `--leases`." */
 const withoutLeases = (text: string) => text.replace(' --leases', '').replace(/^leases:.*\n/m, '')
@@ -132,6 +133,7 @@ test(
       assert.equal(await machine.write(++mark), 200, command)
     }
 
+    await succeeds(machine.start(init))
     await machine.serve(withoutLeases(sample(ADOPTION, '3. Observe', 'serve')))
     assert.equal(await machine.write(mark), 200)
     await machine.save('fencing.yaml', times)
@@ -142,7 +144,6 @@ test(
     await machine.save(CONFIG, withoutLeases(settings))
     await machine.stop()
     await succeeds(machine.start(move))
-    await appendFile(machine.file(CONFIG), sample(SERVICE, CREATE, 'create'))
     await takeStep(service)
     await assertSteps(sample(SERVICE, START, 'marks'), (command) => machine.outputOf(command))
 
@@ -172,34 +173,41 @@ test(
   },
 )
 
-for (const [name, heading, command, startsAt] of [
-  ['service', START, service, 'systemctl enable'],
-  ['image', 'Container image', image, 'mount that directory'],
+for (const [name, create, command] of [
+  ['service', sample(SERVICE, STORE, 'init'), service],
+  ['image', imageCommand(sample(SERVICE, 'Container image', 'image-init')), image],
 ] as const) {
-  test(`the ${name} does not start without marks if the move of the trial has failed`, async (t) => {
+  test(`the ${name} admits no write if the move of the trial has failed`, async (t) => {
     const machine = await prepareMachine(t)
+    await succeeds(machine.start(init))
     await machine.serve(withoutLeases(sample(ADOPTION, '3. Observe', 'serve')))
     assert.equal(await machine.write(42), 200)
     await machine.stop()
     await machine.save(CONFIG, withoutLeases(settings))
     await mkdir(machine.file(STATE))
     await fails(machine.start(move), /File exists/)
+    await machine.serve(command)
+    assert.equal(await machine.write(41), 503)
+  })
 
-    const [beforeStart = ''] = section(SERVICE, heading).split(startsAt)
-    if (beforeStart.includes('the setting of [step 4]'))
-      await appendFile(machine.file(CONFIG), sample(SERVICE, CREATE, 'create'))
-    const proxy = machine.start(`exec ${command}`)
-    await assert.rejects(waitFor('it starts', () => proxy.output.includes('"started"'), { proxy }))
-    await fails(proxy, /store\.create/)
+  test(`the ${name} fences without a trial, on the store that the manual creates`, async (t) => {
+    const machine = await prepareMachine(t)
+    await machine.save(CONFIG, withoutLeases(settings))
+    // Docker creates the working directory.
+    if (name === 'image') await mkdir(machine.file(STATE))
+    await succeeds(machine.start(create))
+    await machine.serve(command)
+    assert.deepEqual([await machine.write(42), await machine.write(41)], [200, 409])
   })
 }
 
-test('a first installation starts without store.create, and sets it afterwards', async (t) => {
+test('the image admits no write after its arguments have lost --data', async (t) => {
   const machine = await prepareMachine(t)
   await machine.save(CONFIG, withoutLeases(settings))
-  await machine.serve(service)
-  assert.equal(await machine.write(42), 200)
-  await appendFile(machine.file(CONFIG), sample(SERVICE, CREATE, 'create'))
-  await machine.serve(service)
-  assert.equal(await machine.write(41), 409)
+  await succeeds(machine.start(sample(SERVICE, STORE, 'init')))
+  await machine.serve(image.replace(` --data ${STATE}`, ''))
+  assert.equal(await machine.write(41), 503)
+  const advised = `fencing-proxy store init --data ${STATE}/data`
+  await machine.stop()
+  await fails(machine.start(advised), /there is already a store/)
 })

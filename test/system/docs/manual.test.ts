@@ -2,7 +2,8 @@
  * Follows the pages about adoption, routes and workers from top to bottom, and compares the output with what they show. The name
  * after `sample=` says what a code block is:
  *
- * - `serve` starts a proxy with an empty store, and `restart` starts one with the store of the last.
+ * - `serve` starts a proxy without the earlier store, and `restart` starts one with it. The last line is the proxy.
+ * - `init` creates the store, before each later `serve`.
  * - `first` is a command that must succeed.
  * - `steps` has commands and their output. So has `held`, which runs while another worker holds the lease.
  * - A name with a dot is a file to save.
@@ -20,7 +21,7 @@ import { freePort } from '../../support/free-port.ts'
 import { startUpstream, temporaryFolder } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { lackingService, serviceOf, startService } from '../recipes/lock-service.ts'
-import { ends, startScript, succeeds, waitFor, type Script } from '../recipes/script.ts'
+import { ends, execLast, startScript, succeeds, waitFor, type Script } from '../recipes/script.ts'
 
 const skip = lacking(['/usr/bin/curl', '/usr/bin/python3'], 'curl python3')
 
@@ -45,13 +46,14 @@ async function follow(t: TestContext, page: string, env: NodeJS.ProcessEnv = {})
   const start = (command: string, variables = env) =>
     startScript(t, ['bash', '-c', command], folder, variables)
   let proxy: Script | undefined
+  let init = ''
 
   async function serve(command: string, keepsStore: boolean): Promise<void> {
     proxy?.signal('SIGTERM')
     if (proxy) await succeeds(proxy)
     if (!keepsStore) await rm(path.join(folder, 'data'), { recursive: true, force: true })
     const ports = { FENCING_PROXY_LISTEN: address, FENCING_PROXY_ADMIN: '127.0.0.1:0' }
-    const next = start(`exec ${command}`, ports)
+    const next = start(`set -e\n${keepsStore ? '' : init}${execLast(command)}`, ports)
     await waitFor('the proxy starts', () => next.output.includes('"started"'), { next })
     proxy = next
   }
@@ -66,6 +68,7 @@ async function follow(t: TestContext, page: string, env: NodeJS.ProcessEnv = {})
   assert.match(text, /^```console sample=steps$/m)
   for (const [name, block] of samplesOf(text)) {
     if (name === 'serve' || name === 'restart') await serve(block, name === 'restart')
+    else if (name === 'init') init = block
     else if (name === 'first') await succeeds(start(block))
     else if (name === 'steps') await compare(block)
     else if (name === 'held') {

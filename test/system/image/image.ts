@@ -41,6 +41,16 @@ async function createVolume(t: TestContext): Promise<string> {
   return volume
 }
 
+/** The arguments of the command that the Dockerfile advises. */
+const [, INIT = ''] = / IMAGE (store init .*)/.exec(readFileSync('Dockerfile', 'utf8')) ?? []
+
+/** Creates a volume with a new store. */
+async function createStore(t: TestContext, ...options: string[]): Promise<string> {
+  const volume = await createVolume(t)
+  await runOnce(`--volume=${volume}:${DATA}`, ...options, IMAGE, ...INIT.split(' '))
+  return volume
+}
+
 interface Container {
   readonly name: string
   readonly port: number
@@ -115,7 +125,7 @@ test('the image contains the licences of Node.js and of the bundled packages', a
 
 test('it fences writes, stops cleanly, and knows its marks in the next container', async (t) => {
   const upstream = await startUpstream(t)
-  const volume = await createVolume(t)
+  const volume = await createStore(t)
   const first = await start(upstream.url, volume)
   assert.equal((await write(first.port, 42)).headers['fencing-result'], 'accepted')
   assert.equal((await write(first.port, 41)).status, 409)
@@ -131,21 +141,31 @@ test('it fences writes, stops cleanly, and knows its marks in the next container
   assert.equal(await second.stop(), 0)
 })
 
+test('on an empty volume, it is healthy, and refuses writes until store init', async (t) => {
+  const upstream = await startUpstream(t)
+  const shortWait = '--env=FENCING_PROXY_UPSTREAM_RESPONSE_TIMEOUT=5s'
+  const proxy = await start(upstream.url, await createVolume(t), shortWait)
+  assert.equal((await write(proxy.port, 42)).status, 503)
+  await podman('healthcheck', 'run', proxy.name)
+  await assert.rejects(proxy.exec('fencing-proxy', 'status'), { stdout: new RegExp(INIT) })
+
+  // The response names the command without --data.
+  await proxy.exec('fencing-proxy', 'store', 'init')
+  await until(async () => (await write(proxy.port, 42)).status === 200, 'a write passes', 60_000)
+  assert.equal((await write(proxy.port, 41)).status, 409)
+})
+
 test('it runs as any user of the group 0, as on OpenShift', async (t) => {
   const upstream = await startUpstream(t)
-  const proxy = await start(upstream.url, await createVolume(t), '--user=1000680000:0')
+  const user = '--user=1000680000:0'
+  const proxy = await start(upstream.url, await createStore(t, user), user)
   assert.equal((await write(proxy.port, 42)).headers['fencing-result'], 'accepted')
   await proxy.exec('fencing-proxy', 'raise', '/jobs/17', '50')
   assert.equal((await write(proxy.port, 42)).status, 409)
 })
 
-test('it says so if it cannot write its marks', async () => {
-  const refused = runOnce(
-    `--tmpfs=${DATA}:ro`,
-    '--env=FENCING_PROXY_UPSTREAM_URL=http://api',
-    '--env=FENCING_PROXY_SCOPE=/jobs/{job}/**',
-    IMAGE,
-  )
+test('it says so if it cannot write its store', async () => {
+  const refused = runOnce(`--tmpfs=${DATA}:ro`, IMAGE, ...INIT.split(' '))
   await assert.rejects(refused, { code: 1, stderr: /\/var\/lib\/fencing-proxy/ })
 })
 

@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict'
 import path from 'node:path'
+import { captures, read } from '../../support/docs/pages.ts'
 import { temporaryFolder, type Lifetime } from '../../support/harness.ts'
 import { Client } from './client.ts'
 import { bootGuest } from './guest.ts'
 import { withStaleWorker } from './stale-worker.ts'
 import { shared, testWith } from './suite.ts'
 import { eventually, succeeds } from './waiting.ts'
+
+const SAMPLE = 'deploy/compose/compose.yaml'
 
 export function testCompose(): void {
   const sample = shared(bootDocker)
@@ -57,10 +60,9 @@ export function testCompose(): void {
           'Docker restarts the proxy',
         )
         await compose('stop fence')
-        assert.match(await run('restore backup.db'), /LOST/)
         // A container that waits for its next restart would admit no write yet either.
         assert.equal(await inspect('State.Status'), 'exited\n')
-        await run('store resume --generation 1')
+        await run('restore backup.db --generation 1')
         await compose('start fence')
       })
     },
@@ -70,13 +72,15 @@ export function testCompose(): void {
 async function bootDocker(t: Lifetime) {
   const guest = await bootGuest(t, await temporaryFolder(t), {
     role: 'docker',
-    files: { '/compose.yaml': path.resolve('deploy/compose/compose.yaml') },
+    files: { '/compose.yaml': path.resolve(SAMPLE) },
     forwards: {},
   })
   await eventually(() => succeeds(guest.run('docker info')), 'Docker runs')
   // There is no registry, so our image with Node.js stands in for the one that the sample names.
   await guest.run('docker load --quiet --input /images.tar && docker tag jobs-api:1 node:24-slim')
   const compose = (args: string) => guest.run(`cd / && docker compose ${args}`)
+  const [init = ''] = captures(read(SAMPLE), /^# +docker compose (run .* store init .*)$/gm)
+  await compose(init.replace(' --build', ''))
   const client = new Client(guest, '127.0.0.1:8080')
   return {
     guest,

@@ -44,6 +44,11 @@ export function applyChanges(name: string, original: string, changes: readonly C
   }, original)
 }
 
+/** Lets the last line of a shell script replace the shell, so that signals reach that command. */
+export function execLast(commands: string): string {
+  return commands.trim().replace(/.*$/, 'exec $&')
+}
+
 export function startScript(
   t: TestContext,
   [command = '', ...args]: readonly string[],

@@ -4,9 +4,10 @@ import path from 'node:path'
 import { describe } from 'node:test'
 import { releasedCli } from '../../support/releases.ts'
 import { shared, testWith } from '../kubelet/suite.ts'
-import { SERVICE, span } from './manual.ts'
+import { createStoreAndStart, startAndCreateStore } from './first-start.ts'
+import { ADOPTION, sample, SERVICE, span } from './manual.ts'
 import { debianPackageOf } from './packages.ts'
-import { recoverByLog, recoverByManual } from './recovery.ts'
+import { recoverByLog, recoverByManual, recoverByStatus } from './recovery.ts'
 import { ADDRESS, bootServer } from './server.ts'
 import {
   addAdminSocket,
@@ -15,19 +16,64 @@ import {
   install,
   moveApiToUnixSocket,
   moveTrial,
+  runTrial,
   startTooEarly,
 } from './service.ts'
 
 const thisPackage = shared((t) => debianPackageOf(t, process.cwd()))
 
+describe('an upgrade from the last release', () => {
+  const upgraded = shared(async (t) => {
+    const release = path.resolve(await releasedCli(), '../..')
+    const server = await bootServer(t, {
+      '/old.deb': await debianPackageOf(t, release),
+      '/new.deb': await thisPackage(),
+    })
+    await install(server, '/old.deb')
+    const staleInTrial = await runTrial(server)
+    // The manual of that release advises this setting.
+    await server.machine.run(`echo 'store: { create: false }' >>${CONFIG}`)
+    await moveTrial(server, staleInTrial)
+    await addAdminSocket(server)
+    // That release listens on every address, and the upgrade must keep them.
+    server.host = ADDRESS
+
+    const stale = await server.takeOver()
+    const oldProcess = await server.property('fencing-proxy', 'MainPID')
+    const output = await install(server, '/new.deb')
+    assert.match(output, /keeps it at 0\.0\.0\.0:8080/)
+    assert.doesNotMatch(output, /store init/)
+    assert.notEqual(await server.property('fencing-proxy', 'MainPID'), oldProcess)
+    await server.assertRefuses(stale)
+    return server
+  })
+
+  testWith(upgraded, 'the upgraded proxy serves its address after a reboot', async (server) => {
+    const stale = await server.takeOver()
+    await server.reboot()
+    await server.assertRefuses(stale)
+  })
+
+  testWith(upgraded, 'no stale write lands in a recovery by the log', recoverByLog)
+})
+
 describe('a new installation', () => {
   const installed = shared(async (t) => {
     const server = await bootServer(t, { '/new.deb': await thisPackage() })
-    await install(server, '/new.deb')
-    await moveTrial(server, () => startTooEarly(server))
+    assert.ok((await install(server, '/new.deb')).includes(sample(SERVICE, 'init').trim()))
+    await server.type(sample(ADOPTION, 'init'))
+    const stale = await runTrial(server)
+    await startTooEarly(server, stale)
+    await moveTrial(server, stale)
     await addAdminSocket(server)
     return server
   })
+
+  testWith(installed, 'the service opens a store from before its first start', createStoreAndStart)
+
+  testWith(installed, 'a first start without a store waits for store init', startAndCreateStore)
+
+  testWith(installed, 'no stale write lands while a lost store is resumed', recoverByStatus)
 
   testWith(
     installed,
@@ -73,35 +119,5 @@ describe('a new installation', () => {
     await server.machine.cutPower()
     await server.assertRefuses(stale)
     assert.match(await server.type('sudo journalctl --boot --unit fencing-proxy'), /unclean_start/)
-  })
-})
-
-describe('an upgrade from the last release', () => {
-  const upgraded = shared(async (t) => {
-    const release = path.resolve(await releasedCli(), '../..')
-    const server = await bootServer(t, {
-      '/old.deb': await debianPackageOf(t, release),
-      '/new.deb': await thisPackage(),
-    })
-    await install(server, '/old.deb')
-    await moveTrial(server)
-    await addAdminSocket(server)
-    // That release listens on every address, and the upgrade must keep them.
-    server.host = ADDRESS
-
-    const stale = await server.takeOver()
-    const oldProcess = await server.property('fencing-proxy', 'MainPID')
-    await install(server, '/new.deb')
-    assert.notEqual(await server.property('fencing-proxy', 'MainPID'), oldProcess)
-    await server.assertRefuses(stale)
-    return server
-  })
-
-  testWith(upgraded, 'no stale write lands in a recovery by the log', recoverByLog)
-
-  testWith(upgraded, 'the upgraded proxy serves its address after a reboot', async (server) => {
-    const stale = await server.takeOver()
-    await server.reboot()
-    await server.assertRefuses(stale)
   })
 })

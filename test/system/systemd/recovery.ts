@@ -1,8 +1,7 @@
-/** Recoveries during which systemd retries the start, and a stale worker and a scraper keep sending. */
+/** Recoveries during which systemd keeps the proxy running or retries its start, and a stale worker and a scraper keep sending. */
 import assert from 'node:assert/strict'
-import { quoted } from '../../../src/base/shell.ts'
 import { assertSteps } from '../../docs/transcript.ts'
-import { stepsFor } from '../../support/cli/printed-steps.ts'
+import { readSteps, stepsFor } from '../../support/cli/printed-steps.ts'
 import { captures } from '../../support/docs/pages.ts'
 import type { Lifetime } from '../../support/harness.ts'
 import { eventually } from '../kubelet/waiting.ts'
@@ -15,47 +14,60 @@ const BACKUP_FILE = 'fence-backup.db'
 
 /** Takes only the steps that the log of the failed start gives, in their order. */
 export async function recoverByLog(server: Server, t: Lifetime): Promise<void> {
-  const { advice, afterStep, finish } = await loseMarks(
-    t,
-    server,
-    `echo damaged >${STATE}/fence.db`,
-  )
-  const [keep, ...steps] = stepsFor(advice)
+  const { afterStep, finish } = await loseMarks(t, server, `echo damaged >${STATE}/fence.db`)
+  // systemd keeps restarting the proxy, so the log has the message several times.
+  const advice = await awaitLog(server, /^fencing-proxy: .*\n(?: .*\n)+?(?=\S)/m)
+  const hasCases = readSteps(advice).cases.length > 0
+  const [keep, ...steps] = stepsFor(advice, hasCases ? /you have a backup/ : undefined)
   const [stop = ''] = captures(keep?.text ?? '', /\(under systemd, (stop [^)]+)\)/g)
-  for (const command of [`systemctl ${stop}`, ...steps.flatMap((step) => step.command ?? [])]) {
-    const filled = command.replace(/FILE$/, BACKUP_FILE).replace(/ N$/, ` ${server.generation}`)
-    await server.type(`sudo ${filled}`)
+  const commands = steps.filter(({ text }) => !text.includes('no backup'))
+  for (const command of [`systemctl ${stop}`, ...commands.flatMap((step) => step.command ?? [])]) {
+    await server.type(`sudo ${withGeneration(server, command.replace(/\bFILE\b/, BACKUP_FILE))}`)
     await afterStep()
   }
+  await server.type(span(RECOVERY, 'sudo systemctl enable'))
   await finish()
 }
 
-/** Loses the whole directory, and reboots and upgrades between the restore and the resume. */
+/** Loses the whole directory, and resumes beside the waiting proxy. */
+export async function recoverByStatus(server: Server, t: Lifetime): Promise<void> {
+  const { afterStep, finish } = await loseMarks(t, server, `rm -r ${STATE}`)
+  await awaitLog(server, /"store_missing"/)
+  await afterStep()
+  await server.type(withGeneration(server, await server.adviceOfStatus('store resume')))
+  await finish()
+}
+
+/** Loses the whole directory, reboots and upgrades, and restores a backup beside the waiting proxy. */
 export async function recoverByManual(server: Server, t: Lifetime): Promise<void> {
   const { afterStep, finish } = await loseMarks(t, server, `rm -r ${STATE}`)
-  const type = (command: string) =>
-    server.type(
-      `sudo ${command}`
-        .replace('fencing.yaml', `${CONFIG} ${span(RECOVERY, '--data /var')}`)
-        .replace('--generation 1', `--generation ${server.generation}`),
-    )
-  await server.type(span(RECOVERY, 'sudo systemctl stop'))
-  await server.type(span(RECOVERY, 'sudo systemctl disable'))
-  // Each failed start has created the directory again.
-  await server.machine.run(`rm -r ${STATE}`)
-  const create = sample(RECOVERY, 'sqlite').replaceAll('data', span(RECOVERY, '/var/lib/private/'))
-  await type(`sh -c ${quoted(create)}`)
-  await assertSteps(sample(BACKUP, 'restore').replaceAll('data/', '/var/lib/fencing-proxy/'), type)
-  await afterStep()
+  await awaitLog(server, /"store_missing"/)
   await server.reboot()
   await install(server, '/new.deb')
   await afterStep()
-  const [resume = ''] = captures(sample(RECOVERY, 'resume'), /^\$ (.*)/gm)
-  await type(resume)
+  const restore = sample(BACKUP, 'restore')
+    .replaceAll('data/', '/var/lib/fencing-proxy/')
+    .replace('fencing.yaml', `${CONFIG} ${span(RECOVERY, '--data /var')}`)
+    .replace(/(--generation|generations below) 1\b/g, `$1 ${server.generation}`)
+  await assertSteps(restore, (command) => server.type(`sudo ${command}`))
   await finish()
 }
 
-/** Makes a backup that lacks the newest mark, runs `damage`, and waits until a start has failed. */
+function withGeneration({ generation }: Server, command: string): string {
+  return command.replace('--generation N', `--generation ${generation}`)
+}
+
+/** Resolves with the first match in what the proxy has logged since the loss. */
+async function awaitLog({ machine }: Server, pattern: RegExp): Promise<string> {
+  let log = ''
+  await eventually(async () => {
+    log += await machine.run('journalctl -u fencing-proxy --output cat --cursor-file /run/cursor')
+    return pattern.test(log)
+  }, `the log matches ${pattern}`)
+  return pattern.exec(log)?.[0] ?? ''
+}
+
+/** Makes a backup that lacks the newest mark, runs `damage`, and starts the service again. */
 async function loseMarks(t: Lifetime, server: Server, damage: string) {
   const { run } = server.machine
   await server.type(`sudo fencing-proxy backup --force ${BACKUP_FILE}`)
@@ -69,13 +81,6 @@ async function loseMarks(t: Lifetime, server: Server, damage: string) {
     'scraper',
     'curl -o /dev/null http://127.0.0.1:9901/metrics',
   )
-  let advice: string | undefined
-  await eventually(async () => {
-    const log = await run('journalctl --unit fencing-proxy --output cat --cursor-file /run/cursor')
-    // systemd keeps restarting the proxy, so the log has the message several times.
-    advice = /^fencing-proxy: .*\n(?: .*\n)+?.* start the proxy\.$/m.exec(log)?.[0]
-    return advice !== undefined
-  }, 'a start has failed')
   server.generation++
 
   /** A person takes time between two steps, in which a request could start the proxy. */
@@ -85,13 +90,14 @@ async function loseMarks(t: Lifetime, server: Server, damage: string) {
     await server.assertNoStaleWrite()
   }
   const finish = async () => {
-    await server.type(span(RECOVERY, 'sudo systemctl enable'))
     await afterStep()
+    await server.endsHold(stale, STALE)
     await server.assertRefuses(stale)
+    await server.endsHold(`${server.generation}.1`, '/current')
     await server.takeOver()
     assert.equal(await server.property('fencing-proxy-admin.socket', 'ActiveState'), 'active')
   }
-  return { advice: advice ?? '', afterStep, finish }
+  return { afterStep, finish }
 }
 
 /** Repeats a request in a service, which also starts at a boot. */

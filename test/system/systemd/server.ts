@@ -101,18 +101,35 @@ export class Server {
     return eventually(probe, 'the proxy is ready')
   }
 
+  /** A proxy that has started without its store holds writes as after a crash. */
+  endsHold(token: string, target: string): Promise<void> {
+    return eventually(async () => (await this.write(token, target)) !== 503, 'the hold ends')
+  }
+
+  /** The command line that `status` advises for a subcommand, with sudo. */
+  async adviceOfStatus(subcommand: string): Promise<string> {
+    const status = await this.type('! sudo fencing-proxy status')
+    const found = new RegExp(`^ *(fencing-proxy ${subcommand} .*)$`, 'm').exec(status)
+    return `sudo ${found?.[1] ?? assert.fail(status)}`
+  }
+
+  /** Resolves with the status. */
+  async write(token: string, target: string): Promise<number> {
+    return Number(await this.machine.run(this.writeCommand(token, target)))
+  }
+
   /** Lets a new owner write. Resolves with the token before it, which only the newest mark refuses. */
   async takeOver(): Promise<string> {
     const token = () => `${this.generation}.${this.#number}`
     const stale = token()
     this.#number++
-    assert.equal(await this.machine.run(this.writeCommand(token(), '/current')), '200\n')
+    assert.equal(await this.write(token(), '/current'), 200)
     return stale
   }
 
   /** Also checks that no stale write has ever reached the API. */
   async assertRefuses(token: string): Promise<void> {
-    assert.equal(await this.machine.run(this.writeCommand(token, STALE)), '409\n')
+    assert.equal(await this.write(token, STALE), 409)
     await this.assertNoStaleWrite()
   }
 

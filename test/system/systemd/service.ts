@@ -5,30 +5,33 @@ import { assertSteps } from '../../docs/transcript.ts'
 import { captures, read, section } from '../../support/docs/pages.ts'
 import { eventually, succeeds } from '../kubelet/waiting.ts'
 import { ADOPTION, INSTALL, sample, SERVICE, span } from './manual.ts'
-import { ADDRESS, type Server } from './server.ts'
+import { ADDRESS, STALE, type Server } from './server.ts'
 
 export const CONFIG = '/etc/fencing-proxy/config.yaml'
 const ADMIN_UNIT = '/etc/systemd/system/fencing-proxy-admin.socket'
 
-export async function install(server: Server, file: string): Promise<void> {
+/** Resolves with the output. */
+export function install(server: Server, file: string): Promise<string> {
   // One case installs the same package again.
   const command = span(INSTALL, 'sudo apt install ./').replace(/\S+$/, `--yes --reinstall ${file}`)
-  await server.type(command)
+  return server.type(command)
 }
 
-/** Runs a trial with external tokens and the default waits, and moves it to the service. */
-export async function moveTrial(server: Server, beforeMove?: () => Promise<void>): Promise<void> {
+const SETTINGS = sample(SERVICE, 'config.yaml').replace(/^leases: .*\n|^fence:[^]*/gm, '')
+
+/** Runs a trial with external tokens and the default waits, and stops it. Resolves with a stale token. */
+export async function runTrial(server: Server): Promise<string> {
   const trial = sample(ADOPTION, 'serve').replace(' --config fencing.yaml', '')
   await server.type(`sudo systemd-run --unit trial --uid op --same-dir ${trial}`)
   await server.ready()
   const stale = await server.takeOver()
-
-  const settings = sample(SERVICE, 'config.yaml').replace(/^leases: .*\n|^fence:[^]*/gm, '')
-  await server.save(CONFIG, settings)
+  await server.save(CONFIG, SETTINGS)
   await server.type('sudo systemctl stop trial')
-  await beforeMove?.()
+  return stale
+}
+
+export async function moveTrial(server: Server, stale: string): Promise<void> {
   await server.type(sample(SERVICE, 'move'))
-  await server.save(CONFIG, settings + sample(SERVICE, 'create'))
   await server.type(sample(SERVICE, 'start'))
   await server.ready()
   await assertSteps(sample(SERVICE, 'marks'), (command) => server.type(command))
@@ -37,9 +40,10 @@ export async function moveTrial(server: Server, beforeMove?: () => Promise<void>
 }
 
 /** Starts the service before the move, and follows the remedy for that. */
-export async function startTooEarly(server: Server): Promise<void> {
+export async function startTooEarly(server: Server, stale: string): Promise<void> {
   await server.type('sudo systemctl start fencing-proxy')
   await server.ready()
+  assert.equal(await server.write(stale, STALE), 503)
   await assert.rejects(server.type(sample(SERVICE, 'move')), /File exists/)
   for (const name of ['/var/lib/fencing-proxy', span(SERVICE, '/var/lib/private/')])
     await server.type(`sudo mv ${name} ${name}.old`)
