@@ -36,16 +36,32 @@ hold() {
 keep_lock() {
   # A signal to the script's whole group must not end the renewals, because the job may take long to stop.
   trap : HUP INT QUIT TERM
-  renewed=$(date +%s)
-  while pause 2; is_working; do
-    asked=$(date +%s)
-    if held=$(renew); then
-      [ -n "$held" ] || stop_work 'the lock is lost'
-      renewed=$asked
-    elif [ $(($(date +%s) - renewed)) -ge "$TTL" ]; then
-      stop_work "the lock was not renewed for $TTL seconds"
-    fi
+  renewed=$(clock)
+  while pause_in_time 2; is_working; do
+    asked=$(clock)
+    # In the background, because a renewal that hangs must not delay the stop.
+    { held=$(renew) || exit 1; [ -n "$held" ] || exit 2; } &
+    renewal=$!
+    while kill -0 "$renewal" 2>/dev/null; do pause_in_time 0.1; done
+    wait "$renewal"
+    case $? in
+      0) renewed=$asked ;;
+      2) stop_work 'the lock is lost' ;;
+    esac
   done
+}
+
+# Pauses for $1 seconds. But it stops the job if that pause would end in the lock's last second.
+pause_in_time() {
+  left=$((renewed + TTL * 100 - $(clock)))
+  [ "$left" -gt $(((${1%.*} + 1) * 100)) ] || stop_work 'the lock is lost, or is about to expire'
+  pause "$1"
+}
+
+# Hundredths of a second. Unlike `date`, this clock never goes back. The 1 keeps the shell from reading 08 as octal.
+clock() {
+  IFS='. ' read -r seconds hundredths _ </proc/uptime
+  echo $((seconds * 100 + 1$hundredths))
 }
 
 # A `kill -9` of the script's whole group ends the renewals, but does not reach the job. So this process kills the job.

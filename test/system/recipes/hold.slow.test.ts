@@ -80,9 +80,10 @@ for (const shell of ['/bin/sh', '/bin/bash']) {
     work: string,
     renew = 'echo held',
     release = 'echo released',
+    ttl = 10,
   ) {
     const text = `set -eu
-      ${recipeFile('locks/hold.sh', [['TTL=10', 'TTL=3']])}
+      ${recipeFile('locks/hold.sh', [['TTL=10', `TTL=${ttl}`]])}
       renew() { ${renew}; }
       release() { ${release} >&2; }
       hold 1 <<INPUT\ninput\nINPUT`
@@ -147,9 +148,16 @@ for (const shell of ['/bin/sh', '/bin/bash']) {
     })
 
     test('stops the job if no renewal succeeds, even if it ignores SIGTERM', async (t) => {
-      const script = await hold(t, `trap "" TERM; ${WAIT}`, 'false')
+      const script = await hold(t, `trap "" TERM; ${WAIT}`, 'false', undefined, 4)
       assert.equal(await ends(script), 76)
-      assert.match(script.output, /not renewed for 3 seconds/)
+      assert.match(script.output, /about to expire/)
+    })
+
+    test('stops the job while a renewal hangs', async (t) => {
+      const renew = 'until [ -e stopped ]; do sleep 0.1; done; echo held'
+      const script = await hold(t, `trap "touch stopped; exit" TERM; ${WAIT}`, renew, undefined, 4)
+      assert.equal(await ends(script), 76)
+      assert.match(script.output, /about to expire/)
     })
 
     test('after a kill -9 of the script, renews until the job has ended', async (t) => {
