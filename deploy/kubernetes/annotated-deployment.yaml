@@ -59,3 +59,5 @@ spec:
     - ports:
         - { port: 9000 }
         - { port: 15081 }
+        # With Linkerd, meshed clients need this too:
+        # - { port: 4143 }

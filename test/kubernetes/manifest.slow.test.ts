@@ -46,7 +46,6 @@ describe('injection into manifests', () => {
     'Pod',
     'Deployment',
     'StatefulSet',
-    'DaemonSet',
     'ReplicaSet',
     'ReplicationController',
     'Job',
@@ -61,6 +60,15 @@ describe('injection into manifests', () => {
       assert.equal(injected(yaml).yaml, yaml)
     })
   }
+
+  test('a DaemonSet is injected if its Pods share a store', () => {
+    const store = { store: 'etcd', 'store-name': 'web', 'store-secret': 'etcd' }
+    const annotations = prefixed({ ...without('store-volume'), ...store })
+    const daemon = objectOf('DaemonSet', {
+      spec: { template: { metadata: { annotations }, spec } },
+    })
+    assert.equal(countOf(injected(textOf(daemon)).documents), 1)
+  })
 
   test('other kinds, and Pods that ask for nothing, are left as they are', () => {
     const others = [
@@ -159,24 +167,14 @@ describe('messages', () => {
     assert.match(result.reasons[1] ?? '', /^Pod web: the Pod has hostNetwork/)
   })
 
-  test('warn of annotations on the Deployment itself (dapr #4932), replicas, and RollingUpdate', () => {
-    const on = { name: 'web', namespace: 'orders', annotations: prefixed(ENOUGH) }
-    const misplaced = { kind: 'Deployment', metadata: on, spec: { template: { spec } } }
-    const many = objectOf('ReplicaSet', { spec: { replicas: 3, template: TEMPLATE } })
+  test('warn of RollingUpdate', () => {
     const rolling = objectOf('Deployment')
-    const daemon = objectOf('DaemonSet')
     const quiet = objectOf('Deployment', {
       spec: { strategy: { type: 'Recreate' }, template: TEMPLATE },
     })
     const told = (object: Json) =>
       injected(textOf(object)).warnings.filter((one) => !/is fenced;/.test(one))
-    assert.match(
-      told(misplaced).join(),
-      /^Deployment orders\/web: not fenced: fencing-proxy\.io\/inject is on the Deployment; it belongs on the Pod template/,
-    )
-    assert.match(told(many).join(), /^ReplicaSet web: 3 replicas/)
     assert.match(told(rolling).join(), /^Deployment web: RollingUpdate .*Recreate$/)
-    assert.match(told(daemon).join(), /^DaemonSet web: the Pods of a DaemonSet/)
     assert.deepEqual(told(quiet), [])
   })
 
@@ -189,16 +187,16 @@ describe('messages', () => {
     assert.match(JSON.stringify(result), /ordinals\.start is 1/)
   })
 
-  test('say that a Pod which an operator is going to make has no fence yet', () => {
+  test('refuse a Pod which an operator is going to make, since it would have no fence', () => {
     const objects = [
       { kind: 'Kibana', metadata: { name: 'web' }, spec: { podTemplate: TEMPLATE } },
       { kind: 'ApplicationSet', metadata: { name: 'apps' }, spec: { template: { spec: {} } } },
       { kind: 'ConfigMap', data: { 'web.json': JSON.stringify(TEMPLATE) } },
     ]
-    const { documents, warnings } = injected(textOf(...objects))
-    assert.deepEqual(documents, objects)
-    assert.equal(warnings.length, 1)
-    assert.match(warnings[0] ?? '', /^Kibana web: not fenced: .* webhook/)
+    const result = injectManifests(textOf(...objects), INJECTOR)
+    assert.ok(result.kind === 'refused')
+    assert.match(result.reasons.join('\n'), /^Kibana web: not fenced: .* webhook.*$/)
+    assert.deepEqual(injected(textOf(...objects.slice(1))).documents, objects.slice(1))
   })
 
   test('text that is not YAML, or not an object, is unreadable, and nothing is written', () => {

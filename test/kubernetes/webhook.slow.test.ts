@@ -34,6 +34,7 @@ import {
   reviews,
   type Parts,
 } from '../support/kubernetes/samples.ts'
+import { linkerd } from './inject/injectors.ts'
 import { CLI } from '../support/built.ts'
 
 const PATIENT_WEBHOOK = fileURLToPath(new URL('patient-webhook.js', import.meta.url))
@@ -302,6 +303,19 @@ describe('/mutate', () => {
     }
   })
 
+  test('leaves the ports of Linkerd alone until it has added those of the namespace', async (t) => {
+    const webhook = await startOne(t)
+    const ask = async (one: Pod) =>
+      patched(one, responseOf(await webhook.ask('/mutate', reviewOf(one))))
+    const key = 'config.linkerd.io/skip-inbound-ports'
+    const pod = steeredPod()
+    Object.assign(pod.metadata?.annotations ?? {}, { 'linkerd.io/inject': 'enabled' })
+    const first = await ask(pod)
+    assert.equal(first.metadata?.annotations?.[key], undefined)
+    Object.assign(first.metadata?.annotations ?? {}, { [key]: '9100' })
+    assert.equal((await ask(linkerd(first))).metadata?.annotations?.[key], '9100,8080,15081')
+  })
+
   test('a mirror Pod is allowed with a warning', async (t) => {
     const webhook = await startOne(t)
     const annotations = { ...podOf().metadata?.annotations, 'kubernetes.io/config.mirror': 'x' }
@@ -360,18 +374,58 @@ describe('/validate', () => {
   const kind = { group: 'apps', version: 'v1', kind: 'Deployment' }
   const template = steeredPod()
 
-  test('allows a workload that will not work, with warnings', async (t) => {
+  const workload = (replicas: number, annotations = {}, pod: object = template) => ({
+    kind: 'StatefulSet',
+    metadata: { name: 'web', annotations: prefixed(annotations) },
+    spec: { replicas, template: pod },
+  })
+  const bare = { spec: template.spec }
+
+  test('refuses a workload whose Pods would not be fenced as it says', async (t) => {
     const webhook = await startOne(t)
-    const deployment = {
-      kind: 'Deployment',
-      metadata: { name: 'web' },
-      spec: { replicas: 2, template },
+    for (const [object, reason] of [
+      [workload(1, { inject: 'true' }, bare), /inject is on the StatefulSet/],
+      [workload(1, { settle: '5m' }), /settle has no effect/],
+      [workload(2), /2 replicas .* store migrate/],
+      [{ ...workload(2), kind: 'Deployment' }, /2 replicas/],
+    ] as const) {
+      const { allowed, status } = responseOf(await webhook.ask('/validate', reviewOf(object)))
+      assert.deepEqual([allowed, status?.code], [false, 403])
+      assert.match(status?.message ?? '', reason)
     }
-    const response = responseOf(await webhook.ask('/validate', reviewOf(deployment, { kind })))
-    assert.equal(response.allowed, true)
-    assert.equal(response.warnings?.length, 3)
-    assert.match(response.warnings[0] ?? '', /^fencing-proxy: 2 replicas/)
-    assert.match(response.warnings[1] ?? '', /RollingUpdate/)
+  })
+
+  test('refuses an update only if it adds a fault, or makes one larger', async (t) => {
+    const webhook = await startOne(t)
+    const misplaced = { inject: 'true' }
+    const observing = steeredPod({ annotations: { steering: 'named-port', observe: 'true' } })
+    const deployment = (pod: object) => ({ ...workload(2, {}, pod), kind: 'Deployment' })
+    for (const [oldObject, object, isAllowed] of [
+      [workload(3), workload(3), true],
+      [workload(3), workload(2), true],
+      [workload(3, { settle: '5m' }), workload(3), true],
+      [workload(3, misplaced, bare), workload(0, misplaced, bare), true],
+      [workload(1), workload(2), false],
+      [workload(2), workload(3), false],
+      [workload(3), workload(2, { settle: '5m' }), false],
+      [workload(1, { settle: '5m' }), workload(1, { settle: '9m' }), false],
+      [workload(1, misplaced), workload(1, misplaced, bare), false],
+      [deployment(observing), deployment(template), false],
+    ] as const) {
+      const review = reviewOf(object, { operation: 'UPDATE', oldObject })
+      const { allowed, warnings } = responseOf(await webhook.ask('/validate', review))
+      assert.equal(allowed, isAllowed, JSON.stringify([oldObject, object]))
+      if (allowed) assert.match(warnings?.[0] ?? '', /do not share a fence|not fenced/)
+    }
+  })
+
+  test('refuses a template without the label, if the server needs it', async (t) => {
+    const webhook = await startOne(t, { injector: { ...INJECTOR, kubernetesMinor: 27 } })
+    const ask = async (pod: object) =>
+      responseOf(await webhook.ask('/validate', reviewOf(workload(1, {}, pod)))).allowed
+    assert.equal(await ask(template), false)
+    const metadata = { ...template.metadata, labels: prefixed({ inject: 'true' }) }
+    assert.equal(await ask({ ...template, metadata }), true)
   })
 
   test('says that the Pods will be refused, with the message of the refusal', async (t) => {

@@ -26,7 +26,8 @@ sidecar:
   imagePullSecrets: []
 
 # An image with iptables and a shell, for steering: redirect on nodes without nftables. Connections from
-# inside the Pod are then not redirected. Empty: the sidecar's image sets nftables rules.
+# inside the Pod are then not redirected, so such a Pod is refused beside a mesh. Empty: the sidecar's image
+# sets nftables rules.
 redirectImage: ""
 
 # The prefix of annotations and labels.
@@ -43,7 +44,7 @@ kubernetesVersion: ""
 #   auto        annotation if the server supports it, else label
 selection: auto
 
-# How long the API server waits for the injector's response. Without one it refuses the Pod.
+# How long the API server waits for the injector's response. Without one it refuses the Pod or workload.
 timeoutSeconds: 5
 
 # Namespaces without injection. The release's own namespace is always one of them. From Kubernetes

@@ -53,10 +53,11 @@ webhooks:
       service:
         { name: fencing-proxy-injector, namespace: fencing-proxy, path: /validate, port: 443 }
     admissionReviewVersions: [v1]
+    # No rule has the scale subresource: its requests lack the Pod template, which the injector needs.
     rules:
       - apiGroups: [apps]
         apiVersions: [v1]
-        resources: [deployments, statefulsets, daemonsets]
+        resources: [deployments, statefulsets, daemonsets, replicasets]
         operations: [CREATE, UPDATE]
         scope: Namespaced
       - apiGroups: [batch]
@@ -64,11 +65,16 @@ webhooks:
         resources: [jobs, cronjobs]
         operations: [CREATE, UPDATE]
         scope: Namespaced
-    # This webhook only warns. If the injector hangs, a workload waits for a second, and is accepted.
-    failurePolicy: Ignore
+      - apiGroups: ['']
+        apiVersions: [v1]
+        resources: [replicationcontrollers]
+        operations: [CREATE, UPDATE]
+        scope: Namespaced
+    # If the injector does not respond, a workload that mentions the fence is refused, not accepted unchecked.
+    failurePolicy: Fail
+    timeoutSeconds: 5
     matchPolicy: Equivalent
     sideEffects: None
-    timeoutSeconds: 1
     namespaceSelector:
       matchExpressions:
         - {
@@ -82,7 +88,13 @@ webhooks:
         expression: >-
           ([object] +
           (has(object.spec.template) ? [object.spec.template] : []) +
-          (has(object.spec.jobTemplate) ? [object.spec.jobTemplate.spec.template] : [])).exists(part,
+          (has(object.spec.jobTemplate) ? [object.spec.jobTemplate, object.spec.jobTemplate.spec.template] : [])).exists(part,
           has(part.metadata) && (
           (has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('fencing-proxy.io/'))) ||
           (has(part.metadata.labels) && part.metadata.labels.exists(key, key.startsWith('fencing-proxy.io/')))))
+      # A controller can always scale or delete what it has made, and a deletion can always finish.
+      - name: is-the-users
+        expression: >-
+          !has(object.metadata.deletionTimestamp) &&
+          !(object.kind in ['ReplicaSet', 'Job', 'ReplicationController'] &&
+          has(object.metadata.ownerReferences))

@@ -3,7 +3,7 @@
  * workers have written, so each caution has a condition. Pure.
  */
 import { unique } from '../../base/lists.ts'
-import type { Finding } from './bypasses.ts'
+import type { Finding } from './finding.ts'
 
 export const LOCK_OUT = 'lock the old owners out: follow "After a loss of marks" in the manual'
 

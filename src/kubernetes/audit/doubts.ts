@@ -3,12 +3,13 @@
  * determine. It is reported as not checked, and never as safe. Pure.
  */
 import { valueAt } from '../../config/explain.ts'
-import { isOtherSidecar, warnOfDapr } from '../inject/mesh.ts'
+import { isOtherSidecar } from '../inject/mesh.ts'
 import { isValidUpstream, type PodFence } from '../inject/pod-fence.ts'
 import { isMonitor } from '../inject/protocol.ts'
+import { SHARED } from '../inject/shared-store-advice.ts'
 import { serveFlagsOf, type SidecarSettings } from '../inject/sidecar-settings.ts'
 import { SIDECAR } from '../inject/sidecar.ts'
-import { SHARED, type Manifest } from '../inject/workload.ts'
+import type { Manifest } from '../inject/workload.ts'
 import { environmentOf, NO_CONFIG_MAPS } from '../model/environment.ts'
 import { containersOf, programOf, type Pod } from '../model/pod.ts'
 import { isList } from '../model/values.ts'
@@ -66,8 +67,7 @@ export function sidecarDoubts(pod: Pod, settings: SidecarSettings, fence: PodFen
       "no route of the sidecar's file enforces: remove mode: observe or mode: pass from one",
     )
   }
-  const dapr = warnOfDapr(pod, fence.localPort, fence.proxyPort)
-  return dapr === '' ? doubts : [...doubts, dapr]
+  return doubts
 }
 
 function upstreamDoubts(pod: Pod, settings: SidecarSettings, { appPort }: PodFence): string[] {
@@ -111,7 +111,7 @@ const KNOWN_KINDS = [
   'DeploymentConfig',
 ]
 
-export const ONE_POD = `a sqlite store works with one Pod only: use a Deployment with strategy.type: Recreate, or ${SHARED}. Old tokens pass at a new store, so follow "Changing the store" in the manual`
+export const ONE_POD = `a sqlite store works with one Pod only: use a Deployment with strategy.type: Recreate, or ${SHARED}`
 
 export function workloadDoubts(object: Manifest, fence: PodFence): string[] {
   if (!KNOWN_KINDS.includes(object.kind)) {
@@ -123,7 +123,7 @@ export function workloadDoubts(object: Manifest, fence: PodFence): string[] {
 }
 
 /**
- * Whether the workload may run two Pods at once. Covers only the kinds whose updates `warningsOf`
+ * Whether the workload may run two Pods at once. Covers only the kinds whose updates `problemsOf`
  * does not check.
  */
 function mayOverlap({ kind, spec }: Manifest): boolean {

@@ -6,58 +6,99 @@
  * injectors.
  */
 import * as z from 'zod'
+import { parseBoolean } from '../../base/boolean.ts'
 import type { Draft } from '../model/jsonpatch.ts'
 import { findContainer, type Container, type Pod } from '../model/pod.ts'
+import { asksForLinkerd, LINKERD_PROXY, SKIPPED_PORTS } from './linkerd.ts'
+import type { PodFence } from './pod-fence.ts'
 import { SIDECAR } from './sidecar.ts'
+
+const MESH_PROXIES = ['istio-proxy', LINKERD_PROXY, 'kuma-sidecar', 'consul-dataplane']
 
 /**
  * Containers that other injectors add, and whose ports are never the app's. The list is short on
  * purpose: if an unlisted container could be the app, the Pod is refused.
  */
-const SIDECARS = ['istio-proxy', 'linkerd-proxy', 'daprd', 'kuma-sidecar', 'consul-dataplane']
+const SIDECARS = [...MESH_PROXIES, 'daprd']
 
 export function isOtherSidecar({ name }: Container): boolean {
   return SIDECARS.includes(name)
 }
 
+/** The annotations and labels with which a Pod joins a mesh, and the values that mean yes. */
+const JOINING = {
+  'sidecar.istio.io/inject': 'true',
+  'istio.io/dataplane-mode': 'ambient',
+  'ambient.istio.io/redirection': 'enabled',
+}
+
+/**
+ * Whether the Pod is in a mesh, or asks to be. A mesh forwards its traffic to the app from inside
+ * the Pod.
+ */
+function isMeshed(pod: Pod): boolean {
+  const { annotations, labels } = pod.metadata ?? {}
+  return (
+    MESH_PROXIES.some((name) => findContainer(pod, name) !== undefined) ||
+    asksForLinkerd(pod) ||
+    Object.entries(JOINING).some(([key, yes]) => (labels?.[key] ?? annotations?.[key]) === yes)
+  )
+}
+
+const MESH_BYPASS =
+  "the Pod's mesh forwards connections from inside the Pod, where the rules of --redirect-image do not apply, so all meshed traffic bypasses the fence: replace steering with port-variable, app-moved-to or app-socket, or inject without --redirect-image"
+
 /** Meshes that intercept all inbound connections, except on a list of excluded ports. */
-const MESHES = [
-  {
-    proxy: 'istio-proxy',
-    // The excluded ports are an argument of this container, which sets the iptables rules. If a CNI
-    // plugin sets the rules instead, it reads the annotation.
-    setup: 'istio-init',
-    flag: '-d',
-    annotation: 'traffic.sidecar.istio.io/excludeInboundPorts',
-  },
-  {
-    proxy: 'linkerd-proxy',
-    setup: 'linkerd-init',
-    flag: '--inbound-ports-to-ignore',
-    annotation: 'config.linkerd.io/skip-inbound-ports',
-  },
-]
+const ISTIO = {
+  proxy: 'istio-proxy',
+  // The excluded ports are an argument of this container, which sets the iptables rules. If a CNI
+  // plugin sets the rules instead, it reads the annotation.
+  setup: 'istio-init',
+  flag: '-d',
+  annotation: 'traffic.sidecar.istio.io/excludeInboundPorts',
+}
+const LINKERD = {
+  proxy: LINKERD_PROXY,
+  setup: 'linkerd-init',
+  flag: '--inbound-ports-to-ignore',
+  annotation: SKIPPED_PORTS,
+}
+const MESHES = [ISTIO, LINKERD]
 
 /**
  * Excludes the admin port from the mesh, so that Prometheus and the kubelet can reach it from
  * outside the mesh. Also, some mesh proxies connect over loopback, and the admin port exposes more
  * to loopback clients.
+ *
+ * Excludes the app's unfenced port from Linkerd, so that a NetworkPolicy can close it (linkerd.ts).
+ *
+ * A webhook that is reinvoked waits for Linkerd's proxy. By then Linkerd has copied the namespace's
+ * excluded ports to the Pod, which an earlier annotation would have overridden.
  */
-export function keepOutOfMesh(draft: Draft, adminPort: number): void {
-  for (const { proxy, setup, flag, annotation } of MESHES) {
-    if (findContainer(draft.pod, proxy) === undefined) continue
-    const annotated = draft.pod.metadata?.annotations?.[annotation] ?? undefined
-    draft.set(['metadata', 'annotations', annotation], addPort(annotated, adminPort))
+export function keepOutOfMesh(
+  draft: Draft,
+  adminPort: number,
+  openPort: number | undefined,
+  isReinvoked: boolean,
+): void {
+  const has = (proxy: string) => findContainer(draft.pod, proxy) !== undefined
+  if (has(ISTIO.proxy)) exclude(draft, ISTIO, adminPort)
+  if (!has(LINKERD.proxy) && (isReinvoked || !asksForLinkerd(draft.pod))) return
+  if (openPort !== undefined) exclude(draft, LINKERD, openPort)
+  exclude(draft, LINKERD, adminPort)
+}
 
-    const found = findContainer(draft.pod, setup)
-    const args = found?.container.args ?? []
-    const index = args.indexOf(flag) + 1
-    const ports = args[index]
-    if (found === undefined || index === 0 || ports === undefined) continue
-    const path = ['spec', found.list, found.index, 'args', index]
-    const more = addPort(ports, adminPort)
-    if (more !== ports) draft.swap(path, ports, more)
-  }
+function exclude(draft: Draft, { setup, flag, annotation }: typeof ISTIO, port: number): void {
+  const annotated = draft.pod.metadata?.annotations?.[annotation] ?? undefined
+  draft.set(['metadata', 'annotations', annotation], addPort(annotated, port))
+
+  const found = findContainer(draft.pod, setup)
+  const args = found?.container.args ?? []
+  const index = args.indexOf(flag) + 1
+  const ports = args[index]
+  if (found === undefined || index === 0 || ports === undefined) return
+  const more = addPort(ports, port)
+  if (more !== ports) draft.swap(['spec', found.list, found.index, 'args', index], ports, more)
 }
 
 function addPort(list: string | undefined, port: number): string {
@@ -131,11 +172,18 @@ function parseJson(text: unknown): unknown {
 }
 
 /**
- * Warns if Dapr calls the app directly. Dapr connects over loopback, where only a redirect would
- * steer its calls to the fence. `appPort` is where the app listens.
+ * Says what is wrong if Dapr calls the app directly. Dapr connects over loopback, where only a
+ * redirect would steer its calls to the fence.
  */
-export function warnOfDapr(pod: Pod, appPort: number | undefined, proxyPort: number): string {
-  const port = pod.metadata?.annotations?.['dapr.io/app-port']
-  if (appPort !== Number(port)) return ''
-  return `Dapr calls the app on port ${port}, bypassing the fence: set dapr.io/app-port to "${proxyPort}"`
+function findDaprBypass(pod: Pod, { localPort, proxyPort }: PodFence): string | undefined {
+  const { 'dapr.io/enabled': enabled, 'dapr.io/app-port': port } = pod.metadata?.annotations ?? {}
+  const isOn = parseBoolean(enabled ?? 'false') !== false || findContainer(pod, 'daprd')
+  if (!isOn || localPort !== Number(port)) return undefined
+  return `Dapr calls the app on port ${localPort}, bypassing the fence: set dapr.io/app-port to "${proxyPort}"`
+}
+
+/** Says how a mesh or Dapr bypasses the Pod's fence, and what to do; undefined if neither does. */
+export function findMeshBypass(pod: Pod, fence: PodFence): string | undefined {
+  const redirectsOnlyOutside = fence.openPort === undefined && fence.localPort !== undefined
+  return redirectsOnlyOutside && isMeshed(pod) ? MESH_BYPASS : findDaprBypass(pod, fence)
 }

@@ -1,6 +1,7 @@
 /** Tells the user how clients reach a Pod's fence, and what stays open. Pure. */
 import { findContainer, type Pod } from '../model/pod.ts'
 import type { AppPort } from './app-port.ts'
+import { tunnelTo } from './linkerd.ts'
 import type { Move } from './move.ts'
 import { findBypassPorts } from './protocol.ts'
 import { CHECK_COMMAND, type PodSettings } from './settings.ts'
@@ -53,12 +54,13 @@ export function steeringWarning(
   const mode = typeof pod.spec.securityContext?.fsGroup === 'number' ? '0660' : '0666'
   // The advice lists the ports to keep open, because a NetworkPolicy closes every unlisted port.
   const proxyPort = wanted.steering === 'same-port' ? number : wanted['proxy-port']
-  const keep = `keep open ${proxyPort}, ${wanted['admin-port']} and any other port that does not lead to the API`
+  const open = [proxyPort, wanted['admin-port'], tunnelTo(pod, app.proxyPort) ?? []].flat()
+  const keep = `keep open ${open.join(', ')} and any other port that does not lead to the API`
   const remaining = {
     'named-port': `port ${number} stays open on the Pod's own address: close it with a NetworkPolicy, and ${keep}`,
     redirect: redirectsInside
       ? 'connections from inside the Pod pass the fence, too, unless they come from user 65532'
-      : 'connections from inside the Pod are not redirected, because the injector has --redirect-image',
+      : "connections from inside the Pod, such as a mesh's, are not redirected, because the injector has --redirect-image",
     'same-port':
       wanted['app-socket'] === undefined
         ? `the app listens on ${move.port} instead, which stays open unless it binds 127.0.0.1, or a NetworkPolicy closes it; ${keep}`

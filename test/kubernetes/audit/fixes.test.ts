@@ -244,10 +244,8 @@ describe('inject fixes a Service that bypasses the fence by number', () => {
     const numeric = service({ port: 80, targetPort: 8080 })
     const chosen = app({ fence: { steering: 'named-port' } })
     assert.match(refusal([app(), second, numeric]), /^Service shop: targetPort 8080 bypasses /)
-    const left = fix([chosen, second, numeric])
-    assert.deepEqual(left.spec, numeric.spec)
     assert.match(
-      left.told.join(),
+      refusal([chosen, second, numeric]),
       /^Service shop: targetPort 8080 bypasses .*; give the port one name in all of them/,
     )
     const job = structuredClone(second)
@@ -301,8 +299,14 @@ describe('inject names the port of the app, if a Service in the same file can us
   })
 
   test('in a List, and for several Services and workloads, all with a fence', () => {
-    const canary = nameless({ name: 'canary' })
-    const items = [service({ port: 8080 }), nameless(), canary, numeric]
+    const fence = {
+      'store-claim': undefined,
+      store: 'etcd',
+      'store-name': 'a',
+      'store-secret': 'a',
+    }
+    const [stable, canary] = [nameless({ fence }), nameless({ name: 'canary', fence })]
+    const items = [service({ port: 8080 }), stable, canary, numeric]
     const { messages, output } = runInject(
       JSON.stringify({ apiVersion: 'v1', kind: 'List', items }),
       FLAGS,
@@ -312,7 +316,7 @@ describe('inject names the port of the app, if a Service in the same file can us
     assert.deepEqual(list.items[0]?.spec.ports, [{ port: 8080, targetPort: 'http-8080' }])
     assert.deepEqual(list.items[3]?.spec.ports, NAMED)
     // No name suits both here.
-    assert.deepEqual(fix([nameless(), app({ name: 'canary' }), numeric]).spec.ports, [
+    assert.deepEqual(fix([stable, app({ name: 'canary', fence }), numeric]).spec.ports, [
       { port: 80, targetPort: 15080 },
     ])
   })
@@ -366,7 +370,7 @@ describe('inject names the port of the app, if a Service in the same file can us
   })
 })
 
-test('inject refuses a Pod whose fence a headless Service bypasses, unless its steering is explicit', () => {
+test('inject refuses a Pod whose fence a headless Service bypasses, unless it only observes', () => {
   const headless = (port: number) => {
     const object = service({ port, targetPort: 'http' })
     return { ...object, spec: { ...(object.spec as Json), clusterIP: 'None' } }
@@ -385,7 +389,9 @@ test('inject refuses a Pod whose fence a headless Service bypasses, unless its s
     assert.deepEqual(passed(app({ fence }), headless(8080)), [])
   }
   const chosen = app({ fence: { steering: 'named-port' } })
-  assert.equal(passed(chosen, headless(8080)).length, 1)
+  assert.match(refusal([chosen, headless(8080)]), /bypassing the fence; replace steering with /)
+  const observing = app({ fence: { steering: 'named-port', observe: 'true' } })
+  assert.equal(passed(observing, headless(8080)).length, 1)
   // Replicas of the app find each other by this one.
   assert.deepEqual(passed(app(), headless(7946)), [])
 })

@@ -146,7 +146,7 @@ test('inject says that clients of a headless Service are cut off if a policy clo
     /^0 .* port 9000 of the Pod itself, which a NetworkPolicy closes: they are cut off until they connect to port 15080$/
   assert.match(told(NAMED, policy(9000)), cutOff)
   assert.match(told(NAMED, policy(15080)), cutOff)
-  assert.match(told(NAMED), /^0 .* bypassing the fence$/)
-  assert.match(told(NAMED, policy(9000, 15080)), /^0 .* bypassing the fence$/)
+  assert.match(told(NAMED), /^1 .* bypassing the fence; replace steering/)
+  assert.match(told(NAMED, policy(9000, 15080)), /^1 .* bypassing the fence; replace steering/)
   assert.match(told({}, policy(9000)), /^1 .* cut off .*; add fencing-proxy.io\/port-variable/)
 })

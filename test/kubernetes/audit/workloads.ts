@@ -1,5 +1,6 @@
 /** Manifests of one API, `books`, and what `inject` and `inject check` say about them. */
 import assert from 'node:assert/strict'
+import { parseAllDocuments } from 'yaml'
 import { prefixed, type Annotations } from '../../support/kubernetes/samples.ts'
 import { runInject, runInjectCheck } from '../../support/kubernetes/texts.ts'
 
@@ -71,6 +72,20 @@ export function assertFound(finding: RegExp, ...objects: Json[]): void {
   const { code, output } = runInjectCheck(textOf(objects), FLAGS)
   assert.match(output, finding)
   assert.equal(code, 1)
+}
+
+/** Why `inject` writes nothing. */
+export function refusalOf(...objects: Json[]): string {
+  const { code, output, messages } = runInject(textOf(objects), FLAGS)
+  assert.deepEqual({ code, output }, { code: 1, output: '' })
+  return messages.join('\n')
+}
+
+/** The output of `inject`, which must accept the objects. */
+export function outputOf(...objects: Json[]): Json[] {
+  const { code, output, messages } = runInject(textOf(objects), FLAGS)
+  assert.equal(code, 0, messages.join('\n'))
+  return parseAllDocuments(output).map((document) => document.toJS() as Json)
 }
 
 /** Asserts that both commands warn, that neither approves, and that only a strict audit fails. */

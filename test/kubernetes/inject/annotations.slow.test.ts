@@ -236,7 +236,7 @@ describe('the sidecar gets what the annotations ask for', () => {
     assert.deepEqual(config.store, {
       type: 'sqlite',
       path: '/var/lib/fencing-proxy/fence.db',
-      create: true,
+      create: false,
     })
     assert.deepEqual(
       config.routes.map(({ path }) => path),
@@ -268,7 +268,7 @@ describe('the sidecar gets what the annotations ask for', () => {
   test('a shared store, settle and leases', () => {
     const shared = without('store-volume', { ...SHARED, leases: 'true' })
     const etcd = configOf(shared).config
-    const common = { secret: '/run/store', sessionTtlMs: 5_000 }
+    const common = { create: false, secret: '/run/store', sessionTtlMs: 5_000 }
     assert.deepEqual(etcd.store, { type: 'etcd', prefix: '/fencing/jobs-api/', ...common })
     assert.deepEqual(etcd.advertise, { host: 'fd00::7', port: 0 })
     assert.equal(etcd.fence.settleMs, 30_000)

@@ -161,21 +161,23 @@ describe('the admin port', () => {
         setup: 'istio-init',
         key: 'traffic.sidecar.istio.io/excludeInboundPorts',
         own: '15090,15021,15020',
+        skipped: '9100,15081',
       },
       {
         mesh: linkerd,
         setup: 'linkerd-init',
         key: 'config.linkerd.io/skip-inbound-ports',
         own: '4190,4191',
+        skipped: '9100,8080,15081',
       },
     ]
-    for (const { mesh, setup, key, own } of cases) {
+    for (const { mesh, setup, key, own, skipped } of cases) {
       for (const isFirst of [true, false]) {
         const user = podOf()
         Object.assign(user.metadata?.annotations ?? {}, { [key]: '9100' })
         const { pod } = inject(mesh(isFirst ? user : inject(user).pod, true))
-        assert.equal(pod.metadata?.annotations?.[key], '9100,15081')
-        assert.equal(argsOf(pod, setup), `${own},9100,15081`)
+        assert.equal(pod.metadata?.annotations?.[key], skipped)
+        assert.equal(argsOf(pod, setup), `${own},${skipped}`)
       }
     }
   })
@@ -230,17 +232,32 @@ test('the resources that a VerticalPodAutoscaler has set are not written back, o
   assert.deepEqual(inject(pod).patch, [])
 })
 
-test('a warning says where Dapr has to call, if its calls would go around the fence', () => {
-  const warning = (port: string, annotations: Annotations = {}) => {
+test('a Pod is refused if the calls of Dapr would go around the fence', () => {
+  const calling = (port: string, annotations: Annotations = {}, enabled = 'true') => {
     const pod = parsePod(podOf({ annotations }))
-    Object.assign(pod.metadata?.annotations ?? {}, { 'dapr.io/app-port': port })
-    return inject(pod).warning
+    const own = { 'dapr.io/enabled': enabled, 'dapr.io/app-port': port }
+    Object.assign(pod.metadata?.annotations ?? {}, own)
+    return pod
   }
   const message =
     /Dapr calls the app on port 8080, bypassing the fence: set dapr\.io\/app-port to "15080"/
-  assert.match(warning('8080'), message)
-  assert.match(warning('8080', { steering: 'none' }), message)
-  assert.doesNotMatch(warning('8080', { steering: 'redirect' }), /Dapr/)
-  assert.doesNotMatch(warning('15080'), /Dapr/)
-  assert.doesNotMatch(warning('8080', { 'app-socket': '/run/app/api.sock' }), /Dapr/)
+  assert.match(denial(calling('8080')), message)
+  assert.match(denial(calling('8080', { steering: 'none' })), message)
+  inject(calling('8080', { steering: 'redirect' }))
+  inject(calling('15080'))
+  inject(calling('8080', { 'app-socket': '/run/app/api.sock' }))
+  inject(calling('8080', { 'port-variable': 'PORT' }))
+  inject(calling('8080', {}, 'false'))
+})
+
+test('the redirect of --redirect-image is refused beside a mesh, in either order', () => {
+  const annotations = { steering: 'redirect' }
+  const injector = { redirectImage: 'iptables:1' }
+  const alone = inject(podOf({ annotations }), injector).pod
+  for (const mesh of [istio, linkerd]) {
+    for (const pod of [mesh(podOf({ annotations })), mesh(alone, true)]) {
+      assert.match(denial(pod, injector), /all meshed traffic bypasses the fence/)
+    }
+  }
+  inject(dapr(alone), injector)
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { findWarnings } from '../../../src/kubernetes/inject/workload.ts'
+import { reviewWorkload } from '../../../src/kubernetes/inject/workload-problems.ts'
 import { injectManifests } from '../../support/kubernetes/texts.ts'
 import {
   APP,
@@ -59,7 +59,7 @@ function warnsOfClass({ annotations, ...parts }: Parts): boolean {
   const [first = false, ...others] = [
     [warning],
     [inject(pod).warning],
-    findWarnings(workload, INJECTOR),
+    reviewWorkload(workload, INJECTOR).warnings,
     manifest.warnings,
   ].map((lines) => lines.some((line) => line.includes('from Guaranteed to Burstable')))
   assert.deepEqual(others, [first, first, first])

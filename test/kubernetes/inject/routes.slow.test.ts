@@ -1,7 +1,7 @@
 /** The annotations `declare` and `observe`, from the Pod to the running sidecar and the audit. */
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
-import { findWarnings } from '../../../src/kubernetes/inject/workload.ts'
+import { reviewWorkload } from '../../../src/kubernetes/inject/workload-problems.ts'
 import type { Pod } from '../../../src/kubernetes/model/pod.ts'
 import { assertFencesByName, assertObserves, NAMES } from '../../deploy/behaviour.ts'
 import { startContainer } from '../../deploy/container.ts'
@@ -115,7 +115,7 @@ describe('an observing sidecar is not called fenced', () => {
   test('by inject, or by the warnings for a workload', () => {
     const deployment = { kind: 'Deployment', spec: { template: observing } }
     const { messages } = runInject(JSON.stringify(observing), FLAGS)
-    for (const lines of [messages, findWarnings(deployment, INJECTOR)]) {
+    for (const lines of [messages, reviewWorkload(deployment, INJECTOR).warnings]) {
       assert.equal(lines.filter((line) => line.includes('only observes')).length, 1)
       assert.doesNotMatch(lines.join('\n'), /is fenced/)
     }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { loadConfig } from '../../../src/config/config.ts'
 import { configWarnings } from '../../../src/config/warnings.ts'
-import { findWarnings } from '../../../src/kubernetes/inject/workload.ts'
+import { reviewWorkload } from '../../../src/kubernetes/inject/workload-problems.ts'
 import type { Container } from '../../../src/kubernetes/model/pod.ts'
 import { runInject, runInjectCheck } from '../../support/kubernetes/texts.ts'
 import {
@@ -80,9 +80,9 @@ test('a delay in the variable of a native sidecar gets a warning, also from the 
     containers: [{ name: 'app' }],
   })
   assert.equal(warningsFor(native).length, 2)
-  assert.match(findWarnings(native, INJECTOR).join(), /shutdownDelay is 5s.* kubelet/)
+  assert.match(reviewWorkload(native, INJECTOR).warnings.join(), /shutdownDelay is 5s.* kubelet/)
   const alone = deploymentOf({ containers: [proxy] })
-  assert.deepEqual([...warningsFor(alone), ...findWarnings(alone, INJECTOR)], [])
+  assert.deepEqual([...warningsFor(alone), ...reviewWorkload(alone, INJECTOR).warnings], [])
 })
 
 test('an injected sidecar warns of the delay itself, because the webhook sees no ConfigMap', () => {

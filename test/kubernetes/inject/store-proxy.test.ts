@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { findWarnings } from '../../../src/kubernetes/inject/workload.ts'
+import { reviewWorkload } from '../../../src/kubernetes/inject/workload-problems.ts'
 import type { Pod } from '../../../src/kubernetes/model/pod.ts'
 import {
   API,
@@ -77,7 +77,10 @@ test('a container that may serve the store, and stops too early, gets a warning'
     [template(SHARED, { containers: [API, ordinary] }), /container sql .*store/],
   ] as const) {
     assertNotChecked(warning, deployment(pod), policy(15080))
-    assert.match(findWarnings({ kind: 'Deployment', ...deployment(pod) }, INJECTOR).join(), warning)
+    assert.match(
+      reviewWorkload({ kind: 'Deployment', ...deployment(pod) }, INJECTOR).warnings.join(),
+      warning,
+    )
   }
   assertApproved(deployment(podWith([TUNNEL], { ...SQLITE, ...NAMED })), policy(15080))
 })

@@ -316,7 +316,7 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     assert.deepEqual(await list(`/api/v1/namespaces/${name}/pods`), [], 'it was a dry run')
   })
 
-  await t.test('warns of workloads that will not be fenced as expected', async () => {
+  await t.test('refuses workloads that would not be fenced, and warns of others', async () => {
     const name = await namespace('warnings')
     const inject = { 'fencing-proxy.io/inject': 'true' }
     const enough = {
@@ -342,13 +342,30 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
       },
     })
     const told = async (object: object) => (await apply(name, [object])).join('\n')
+    const apps = `/apis/apps/v1/namespaces/${name}`
+    const refusalOf = async (object: object, kinds = 'deployments') => {
+      const { status, body } = await ask('POST', `${apps}/${kinds}`, object)
+      assert.equal(status, 403, body.message)
+      return body.message ?? ''
+    }
+    const misplaced = deployment('a', inject, {})
+    assert.match(await refusalOf(misplaced), /is on the Deployment; it belongs on the Pod template/)
     assert.match(
-      await told(deployment('a', inject, {})),
-      /is on the Deployment; it belongs on the Pod template/,
+      await refusalOf({ ...misplaced, kind: 'ReplicaSet' }, 'replicasets'),
+      /is on the ReplicaSet/,
     )
-    const rolling = await told(deployment('b', {}, enough, { replicas: 2 }))
-    assert.match(rolling, /^fencing-proxy: 2 replicas do not share a fence/m)
-    assert.match(rolling, /^fencing-proxy: RollingUpdate starts the new Pod while/m)
+    assert.match(
+      await refusalOf(deployment('b', {}, enough, { replicas: 2 })),
+      /2 replicas do not share a fence/,
+    )
+    assert.match(await told(deployment('b', inject, enough)), /RollingUpdate starts the new Pod/)
+    // The injector does not see the scale subresource.
+    await patch(`${apps}/deployments/b/scale`, { spec: { replicas: 3 } })
+    await patch(`${apps}/deployments/b`, { spec: { replicas: 2 } })
+    await assert.rejects(
+      patch(`${apps}/deployments/b`, { spec: { replicas: 3 } }),
+      /3 replicas do not share a fence/,
+    )
     const quiet = await told(deployment('c', {}, enough, { strategy: { type: 'Recreate' } }))
     assert.doesNotMatch(quiet, /share a fence|RollingUpdate/)
   })
@@ -469,6 +486,9 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
     'while the injector is down, Pods that ask for a fence wait, and all others start',
     async () => {
       const name = await namespace('down')
+      const target = `/apis/apps/v1/namespaces/${name}/deployments/jobs-api`
+      await apply(name, manifest('annotated-sqlite.yaml'))
+      await until(() => hasPods(name, 'jobs-api', 1), 'it has its Pod', 60_000)
       assert.equal(await installation.injector.stop(), 0)
       for (const [what, pod, asks] of CASES) {
         const { status, body } = await ask(
@@ -485,7 +505,13 @@ test('the newest Kubernetes', { skip, timeout: 900_000 }, async (t) => {
         }
       }
 
-      await apply(name, manifest('annotated-sqlite.yaml'))
+      await assert.rejects(
+        patch(target, { spec: { replicas: 2 } }),
+        /failed calling webhook .*workloads\.fencing-proxy\.io/,
+      )
+      await patch(`${target}/scale`, { spec: { replicas: 0 } })
+      await until(() => hasPods(name, 'jobs-api', 0), 'it is scaled down', 60_000)
+      await patch(`${target}/scale`, { spec: { replicas: 1 } })
       const failed = async () =>
         (await list(`/api/v1/namespaces/${name}/events`)).some((event) =>
           String(event['message']).includes('failed calling webhook'),

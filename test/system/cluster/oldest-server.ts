@@ -42,7 +42,7 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
   })
 
   await t.test(
-    'without the label a Pod starts unfenced, and its Deployment gets a warning',
+    'without the label a Pod starts unfenced, so its Deployment is refused',
     async () => {
       const name = await namespace('label')
       const pods = `/api/v1/namespaces/${name}/pods?dryRun=All`
@@ -66,10 +66,10 @@ test('the oldest Kubernetes, and Helm 3', { skip, timeout: 900_000 }, async (t) 
         metadata: { name: 'web' },
         spec,
       }
-      assert.match(
-        (await apply(name, [deployment])).join('\n'),
-        /its Pods start unfenced on a server before 1\.28/,
-      )
+      const target = `/apis/apps/v1/namespaces/${name}/deployments`
+      const { status, body } = await ask('POST', target, deployment)
+      assert.equal(status, 403)
+      assert.match(body.message ?? '', /its Pods start unfenced on a server before 1\.28/)
     },
   )
 

@@ -170,10 +170,18 @@ describe('the injector is asked about', { skip }, () => {
           [labelled, {}, true],
           [plain, labelled, true],
         ] as const) {
-          const object = kind(own, template)
+          const object = { kind: 'Deployment', ...kind(own, template) }
           assert.equal(allHold(conditions, object), asked, JSON.stringify(object))
         }
       }
+      const jobTemplate = { ...annotated, spec: { template: plain } }
+      assert.ok(allHold(conditions, { kind: 'CronJob', ...plain, spec: { jobTemplate } }))
+      const isSent = (kind: string, metadata: object) =>
+        allHold(conditions, { kind, ...deployment({ metadata }, annotated) })
+      const owned = { ownerReferences: [{ kind: 'Owner', name: 'web' }] }
+      assert.ok(isSent('ReplicaSet', {}) && isSent('Deployment', owned))
+      assert.ok(!isSent('ReplicaSet', owned) && !isSent('Job', owned))
+      assert.ok(!isSent('Deployment', { deletionTimestamp: '2027-01-01T00:00:00Z' }))
     })
   }
 
@@ -185,6 +193,7 @@ describe('the injector is asked about', { skip }, () => {
     const keys = Object.keys(at(webhook, 'webhooks.0') as object)
     const filters = keys.filter((key) => /Conditions|objectSelector/.test(key))
     assert.deepEqual(filters, [])
+    assert.equal(at(webhook, 'webhooks.0.failurePolicy'), 'Ignore')
   })
 })
 

@@ -285,7 +285,7 @@ describe('the chart', { skip }, () => {
     assert.equal((await budget('1.21.0')).apiVersion, 'policy/v1')
   })
 
-  test('refuses Pods if the injector fails, and only warns of workloads', async () => {
+  test('refuses Pods and workloads that mention a fence if the injector fails', async () => {
     const objects = await render('1.36.2')
     const mutating = at(ofKind(objects, 'MutatingWebhookConfiguration'), 'webhooks.0')
     const { clientConfig, namespaceSelector, matchConditions, ...rest } = mutating as Record<
@@ -321,9 +321,9 @@ describe('the chart', { skip }, () => {
       ],
     })
     const validating = at(ofKind(objects, 'ValidatingWebhookConfiguration'), 'webhooks.0')
-    assert.equal(at(validating, 'failurePolicy'), 'Ignore')
+    assert.equal(at(validating, 'failurePolicy'), 'Fail')
     assert.equal(at(validating, 'sideEffects'), 'None')
-    assert.equal(at(validating, 'timeoutSeconds'), 1)
+    assert.equal(at(validating, 'timeoutSeconds'), 5)
   })
 
   test('gives the injector no rights, no outgoing connections and nothing to write to', async () => {
@@ -494,11 +494,11 @@ describe('the injector, started as the chart says', { skip }, () => {
       metadata: { name: 'web', annotations: prefixed({ inject: 'true' }) },
       spec: { template: { spec: pod.spec } },
     }
-    const warned = await ask(pathOf('ValidatingWebhookConfiguration'), {
+    const refused = await ask(pathOf('ValidatingWebhookConfiguration'), {
       kind: { group: 'apps', version: 'v1', kind: 'Deployment' },
       object: deployment,
     })
-    assert.match(String(warned['warnings']), /it belongs on the Pod template/)
+    assert.match(JSON.stringify(refused), /"allowed":false.*it belongs on the Pod template/)
   })
 
   test('is reached by the probes, the Service and the ServiceMonitor', async (t) => {

@@ -96,7 +96,7 @@ Pod template inside of a Job's.
 {{- define "fencing-proxy-injector.mentions" -}}
 ([object] +
 (has(object.spec.template) ? [object.spec.template] : []) +
-(has(object.spec.jobTemplate) ? [object.spec.jobTemplate.spec.template] : [])).exists(part,
+(has(object.spec.jobTemplate) ? [object.spec.jobTemplate, object.spec.jobTemplate.spec.template] : [])).exists(part,
 has(part.metadata) && (
 (has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('{{ .Values.prefix }}/'))) ||
 (has(part.metadata.labels) && part.metadata.labels.exists(key, key.startsWith('{{ .Values.prefix }}/')))))

@@ -139,10 +139,11 @@ webhooks:
       caBundle: {{ . }}
       {{- end }}
     admissionReviewVersions: [v1]
+    # No rule has the scale subresource: its requests lack the Pod template, which the injector needs.
     rules:
       - apiGroups: [apps]
         apiVersions: [v1]
-        resources: [deployments, statefulsets, daemonsets]
+        resources: [deployments, statefulsets, daemonsets, replicasets]
         operations: [CREATE, UPDATE]
         scope: Namespaced
       - apiGroups: [batch]
@@ -150,21 +151,38 @@ webhooks:
         resources: [jobs, cronjobs]
         operations: [CREATE, UPDATE]
         scope: Namespaced
-    # This webhook only warns. If the injector hangs, a workload waits for a second, and is accepted.
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [replicationcontrollers]
+        operations: [CREATE, UPDATE]
+        scope: Namespaced
+    {{- if $byLabel }}
+    # Every workload comes here, so none may depend on the injector: it waits for a second, and is accepted.
     failurePolicy: Ignore
+    timeoutSeconds: 1
+    {{- else }}
+    # If the injector does not respond, a workload that mentions the fence is refused, not accepted unchecked.
+    failurePolicy: Fail
+    timeoutSeconds: {{ .Values.timeoutSeconds }}
+    {{- end }}
     matchPolicy: Equivalent
     sideEffects: None
-    timeoutSeconds: 1
     namespaceSelector:
       matchExpressions:
         - { key: kubernetes.io/metadata.name, operator: NotIn, values: {{ toJson $namespaces }} }
     {{- if not $byLabel }}
     # Other workloads never wait for the injector. Without matchConditions it has to see all of them, to
-    # warn if a Pod template lacks the label.
+    # refuse a Pod template that lacks the label.
     matchConditions:
       - name: mentions-the-fence
         expression: >-
           {{- include "fencing-proxy-injector.mentions" . | nindent 10 }}
+      # A controller can always scale or delete what it has made, and a deletion can always finish.
+      - name: is-the-users
+        expression: >-
+          !has(object.metadata.deletionTimestamp) &&
+          !(object.kind in ['ReplicaSet', 'Job', 'ReplicationController'] &&
+          has(object.metadata.ownerReferences))
     {{- end }}
 {{- if and (.Values.admissionPolicy).enabled (semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version) }}
 ---

@@ -15,11 +15,17 @@ patches:
       - op: add
         path: /webhooks/0/objectSelector
         value: { matchLabels: { fencing-proxy.io/inject: 'true' } }
-  # The injector sees all workloads, to warn if a Pod template lacks the label.
+  # The injector sees all workloads, to refuse a Pod template that lacks the label. So none may depend on it.
   - target: { kind: ValidatingWebhookConfiguration }
     patch: |
       - op: remove
         path: /webhooks/0/matchConditions
+      - op: replace
+        path: /webhooks/0/failurePolicy
+        value: Ignore
+      - op: replace
+        path: /webhooks/0/timeoutSeconds
+        value: 1
   - target: { kind: Deployment, name: fencing-proxy-injector }
     patch: |
       - op: test
