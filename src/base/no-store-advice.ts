@@ -1,5 +1,5 @@
 /** What to do about a proxy without a store. The start message, the log and `status` share it. */
-import type { Case } from './explanation.ts'
+import type { Case, Step } from './explanation.ts'
 
 export const WHY_NO_STORE =
   'A first start and a lost store look the same, and a new store would let stale writes pass.'
@@ -27,17 +27,24 @@ export function noStoreCases(commandOf: (name: string) => string): Case[] {
     {
       condition: 'Otherwise, the store is lost',
       steps: [
-        {
-          text: 'Choose a generation N above that of every token so far: 1 if all were plain numbers. It cannot be lowered.',
-        },
-        {
-          text: 'Workers with external tokens need it, but only for new locks. Raise token.max to generation N if it is set.',
-        },
+        ...generationSteps(),
         {
           text: "In the proxy's directory and environment, create a store that locks old owners out:",
           command: `${commandOf('store resume')} --generation N`,
         },
       ],
+    },
+  ]
+}
+
+/** The steps before any command that takes `--generation N`. */
+export function generationSteps(): Step[] {
+  return [
+    {
+      text: 'Choose a generation N above that of every token so far: 1 if all were plain numbers. It cannot be lowered.',
+    },
+    {
+      text: 'Workers with external tokens need it, but only for new locks. Raise token.max to generation N if it is set.',
     },
   ]
 }

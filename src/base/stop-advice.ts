@@ -27,8 +27,8 @@ export const THEN_ITS_STEPS = 'and follow its steps before you start any proxy'
 
 export const REPEAT_COMMAND: Step = { text: `Repeat this command, ${THEN_ITS_STEPS}.` }
 
-/** Follows the step that stops a proxy which `store resume` has found running. */
+/** Follows the step that stops a proxy which `store resume` or `restore` has found running. */
 export const REPEAT_RESUME: readonly Step[] = [
-  { text: `If you have restored a backup, do not restore it again. ${REPEAT_COMMAND.text}` },
+  REPEAT_COMMAND,
   { text: 'Check what old owners have written meanwhile.' },
 ]

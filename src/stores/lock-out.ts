@@ -1,22 +1,73 @@
-/** The steps that lock old owners out after a loss of marks, with any store. */
+/** How old owners are locked out after a loss of marks, with any store. */
 import type { Explanation, Step } from '../base/explanation.ts'
+import { generationSteps } from '../base/no-store-advice.ts'
 import { STOP_REPLICAS } from '../base/stop-advice.ts'
+import { joinToken, splitToken, type Token } from '../base/token.ts'
+import { StoreError } from '../core/store/store.ts'
+
+/**
+ * What an operator says about a copy of a store: the generation that locks old owners out, or that no
+ * mark has risen since the copy was made.
+ */
+export type Recovery = bigint | 'current'
+
+/** What a store knows of the tokens so far. */
+export interface KnownTokens {
+  /** The highest mark, or the issue floor if that is higher. */
+  readonly highestMark: Token | undefined
+  /** The generation of an earlier resume. */
+  readonly generation?: bigint | undefined
+}
+
+/** Whether `generation` is above all stored tokens. A resume raises marks to its first token. */
+export function locksOut(generation: bigint, highestMark: Token | undefined): boolean {
+  return highestMark === undefined || highestMark <= joinToken(generation, 0n)
+}
+
+/**
+ * Throws if `generation` was already in use. Call it before a store that refuses all writes becomes
+ * usable, because a waiting proxy would admit the old owners at once.
+ */
+export function refuseUsedGeneration(generation: bigint, known: KnownTokens): void {
+  const { highestMark, generation: earlier = 0n } = known
+  if (earlier < generation && locksOut(generation, highestMark)) return
+  const marked = highestMark === undefined ? 0n : splitToken(highestMark).generation
+  const used = marked > earlier ? marked : earlier
+  throw new StoreError({
+    fact: `NOT LOCKED OUT: there have been tokens up to generation ${used}`,
+    notes: [`Generation ${generation} was not set, because their owners could still write.`],
+    steps: [
+      {
+        text: `Repeat this command with a generation above ${used}, and above that of every lost token.`,
+      },
+    ],
+  })
+}
 
 const RESUME = 'fencing-proxy store resume --generation N'
 
 /** An earlier step must keep the proxies stopped. */
 export function lockOutSteps(who: 'the proxy' | 'the replicas'): Step[] {
   return [
-    {
-      text: 'Choose a generation N above that of every token so far: 1 if all were plain numbers. It cannot be lowered.',
-    },
-    {
-      text: 'Workers with external tokens need it, but only for new locks. Raise token.max to generation N if it is set.',
-    },
+    ...generationSteps(),
     // A relative path or an environment variable may specify the store.
     { text: "In the proxy's directory and environment, lock old owners out:", command: RESUME },
-    { text: `If that has succeeded, and asks for no higher generation, start ${who}.` },
+    startAfterLockOut(who),
   ]
+}
+
+export function startAfterLockOut(who: 'the proxy' | 'the replicas'): Step {
+  return { text: `If that has succeeded, and asks for no higher generation, start ${who}.` }
+}
+
+export const LOCK_OUT_WITH_BACKUP: Step = {
+  text: "If you have a backup FILE, restore it and lock old owners out, in the proxy's directory and environment:",
+  command: 'fencing-proxy restore FILE --generation N',
+}
+
+export const LOCK_OUT_WITHOUT_BACKUP: Step = {
+  text: "If you have no backup, lock old owners out, in the proxy's directory and environment:",
+  command: RESUME,
 }
 
 export const LOCK_OUT_AT_REPLICAS: readonly Step[] = [

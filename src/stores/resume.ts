@@ -9,7 +9,13 @@ import { highest, splitToken, type Token } from '../base/token.ts'
 import { REPEAT_COMMAND, REPEAT_RESUME, STOP_REPLICAS } from '../base/stop-advice.ts'
 import { addressOf, isMarker, maxSilenceMsOf, sessionTtlMsOf } from '../core/store/metadata.ts'
 import { activeSince } from '../core/store/sessions.ts'
-import { StoreError, type StoredSession, type SharedStore } from '../core/store/store.ts'
+import {
+  StoreError,
+  type StoredSession,
+  type SharedStore,
+  type Store,
+} from '../core/store/store.ts'
+import { refuseUsedGeneration } from './lock-out.ts'
 
 export interface ResumeRequest {
   readonly generation: bigint
@@ -36,7 +42,7 @@ const COMMAND_TTL_MS = 5_000
 /**
  * Refuses while a replica commits. Otherwise halts the store, waits until the last writes have
  * settled, and resumes the store at `generation`. If this is interrupted during the wait, the store
- * stays halted. Rejects with a `StoreError`.
+ * stays halted. So does a halted store that has tokens of `generation`. Rejects with a `StoreError`.
  *
  * @param report receives progress messages
  */
@@ -64,6 +70,7 @@ export async function resume(
     return undefined
   })
   const [highestMark] = await Promise.all([scan, delay(waitMs)])
+  if (found.isHalted) refuseUsedGeneration(generation, { highestMark })
   // Read the floor after the wait. A replica that noticed the loss meanwhile has restored the floor
   // that it knew.
   const { floor } = await store.inspect()
@@ -82,7 +89,7 @@ export async function resume(
   return { generation: isRepeated ? earlier : generation, isRepeated, highestMark }
 }
 
-async function findHighestMark({ maintenance }: SharedStore): Promise<Token | undefined> {
+export async function findHighestMark({ maintenance }: Store): Promise<Token | undefined> {
   let found = (await maintenance.status()).issueFloor
   for await (const page of maintenance.scan(''))
     found = highest(found, ...page.map(({ mark }) => mark))

@@ -1,4 +1,5 @@
 import { afterEach } from 'node:test'
+import type { Opener } from '../../src/stores/sqlite/file.ts'
 import { SqliteStore } from '../../src/stores/sqlite/sqlite.ts'
 import { QUIET, Replica } from '../support/stores/session.ts'
 
@@ -39,9 +40,9 @@ export function storesHere() {
   })
   return async (
     path: string,
-    { create = true, events = QUIET, about = 'about' } = {},
+    { create = true, events = QUIET, about = 'about', opener = 'command' as Opener } = {},
   ): Promise<OpenFile> => {
-    const file = new OpenFile(await SqliteStore.open({ path, create }, events))
+    const file = new OpenFile(await SqliteStore.open({ path, create, opener }, events))
     opened.push(file)
     file.earlier = (await file.commit({ opens: about })).sessions.map((session) => session.about)
     return file

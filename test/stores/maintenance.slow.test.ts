@@ -53,6 +53,7 @@ describe('in SQLite', () => {
     await leader.commit({ presenceDeletes: ['/living'] })
     await pruneAll(store)
     await store.backup(after)
+    for (const file of [before, after]) await restore(file, file, 'current', 0, ignore)
   }
 
   async function assertCarried(t: TestContext, file: string) {
@@ -68,7 +69,7 @@ describe('in SQLite', () => {
       const [file, backup] = [path.join(folder, 'fence.db'), path.join(folder, 'backup.db')]
       await (target === 'newer' ? backUp(t, backup, file) : backUp(t, file, backup))
       if (target === 'missing') await rm(file)
-      assert.equal((await restore(backup, file, 0, ignore)).isLossy, target !== 'newer')
+      await restore(backup, file, 'current', 0, ignore)
       await assertCarried(t, file)
     })
   }
@@ -82,7 +83,7 @@ describe('in SQLite', () => {
     await replica.raise('/done', token('99'), EXTERNAL)
     await replica.end()
     await pruned.close()
-    await restore(backup, file, 0, ignore)
+    await restore(backup, file, 'current', 0, ignore)
     await assert.rejects(resetTo(await openSqlite(t, file), '/done', '2'), /cannot go below 6/)
   })
 

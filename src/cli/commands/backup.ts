@@ -6,6 +6,7 @@ import { basename, dirname, join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { codeOf, messageOf } from '../../base/errors.ts'
 import type { Explanation, Step } from '../../base/explanation.ts'
+import { generationSteps } from '../../base/no-store-advice.ts'
 import { quoted } from '../../base/shell.ts'
 import { STOP_PROXY, THEN_ITS_STEPS } from '../../base/stop-advice.ts'
 import { findUnexpanded, refusalOf } from '../../config/unexpanded.ts'
@@ -65,15 +66,19 @@ export async function saveBackup(
 export function describeBackup(file: string, size: number): Explanation {
   const steps = [
     STOP_PROXY,
+    ...generationSteps(),
     {
       text: `Run restore, ${THEN_ITS_STEPS}. It needs the same --config and --data as the proxy, or it can open another store:`,
       // The command gets no derived --data, because that flag overrides store.path.
-      command: `fencing-proxy restore ${quoted(file)}`,
+      command: `fencing-proxy restore ${quoted(file)} --generation N`,
     },
   ]
   return {
     fact: `${file} is a complete copy of the store, of ${size} bytes`,
-    notes: ['Keep it private: it has the key that seals tokens.'],
+    notes: [
+      'Keep it private: it has the key that seals tokens.',
+      'If no mark has risen since, restore takes --current in place of a generation.',
+    ],
     cases: [{ condition: 'If you need to restore it', steps }],
   }
 }

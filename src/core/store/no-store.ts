@@ -1,5 +1,8 @@
+import { copyCases, WHY_NO_COPY, type CopyKind } from '../../base/copy-advice.ts'
 import type { Explanation } from '../../base/explanation.ts'
 import { NO_STORE_REMEDY, noStoreCases, WHY_NO_STORE } from '../../base/no-store-advice.ts'
+import { quoted } from '../../base/shell.ts'
+import { NoStoreError } from './store.ts'
 
 /** The explanation of a `NoStoreError`. `name` is what `nameOfStore` returns. */
 export function describeNoStore(name: string): Explanation {
@@ -9,5 +12,31 @@ export function describeNoStore(name: string): Explanation {
     notes: [WHY_NO_STORE],
     cases: noStoreCases((subcommand) => `fencing-proxy ${subcommand}`),
     oneLine: `${fact}. ${NO_STORE_REMEDY}`,
+  }
+}
+
+/** The store's file is a copy. `restore` and `store resume` make it a store again. */
+export class CopyError extends NoStoreError {
+  readonly copy: CopyKind
+
+  constructor(copy: CopyKind, why: Explanation) {
+    super(why)
+    this.copy = copy
+  }
+}
+
+/** The explanation of a `CopyError`. */
+export function describeCopy(copy: CopyKind, path: string): Explanation {
+  const what = copy === 'backup' ? 'is a backup' : 'was migrated to a shared store'
+  const fact = `the file ${path} ${what}, and is not used as a store`
+  const remedy =
+    copy === 'backup'
+      ? 'Run'
+      : 'Use the shared store instead. To go back to the file, stop all replicas for good, and run'
+  return {
+    fact,
+    notes: [WHY_NO_COPY[copy]],
+    cases: copyCases(copy, (subcommand) => `fencing-proxy ${subcommand}`, quoted(path)),
+    oneLine: `${fact}. ${WHY_NO_COPY[copy]} ${remedy} "fencing-proxy store resume --generation N", with N above the generation of every token so far`,
   }
 }

@@ -9,6 +9,7 @@ import { command, listFirst, readable } from '../words.ts'
 import { IN_FULL_STATUS, inSequence, type Advice } from './advice.ts'
 import { fileWithRoutes, nameHeaders, runCommand, storeCommand } from './commands.ts'
 import type { Case, Step } from '../../base/explanation.ts'
+import { copyCases, WHY_NO_COPY, type CopyKind } from '../../base/copy-advice.ts'
 import { noStoreCases, WHY_NO_STORE } from '../../base/no-store-advice.ts'
 import { keepStopped, STOP_PROXIES } from '../../base/stop-advice.ts'
 
@@ -300,6 +301,8 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
       procedure: { cases: noStoreCases((name) => `fencing-proxy ${storeCommand(launch, name)}`) },
     },
   ],
+  backup: (facts) => adviseOnCopy('backup', facts),
+  migrated: (facts) => adviseOnCopy('migrated', facts),
   marks_lost_or_reset: (facts) => [
     {
       what: 'Find out whether an operator has reset these marks.',
@@ -363,11 +366,11 @@ const OF_PROXY: Readonly<Record<string, Remedy>> = {
         command: `fencing-proxy backup ${RESCUED}`,
       },
       {
-        what: "If a file was overwritten in place, or status reports lost marks, lock old owners out before the start. Otherwise, with the workers paused, restore's LOST needs no new generation.",
+        what: 'If a file was overwritten in place, or status reports lost marks, give restore --generation N in place of --current. N must be above the generation of every token so far.',
       },
       {
         what: `Only if the backup has succeeded, stop the proxy, and ${keepStopped('it')}. Restore the marks. Only if the restore has succeeded, start the proxy.`,
-        command: `fencing-proxy ${storeCommand(launch, 'restore', RESCUED)}`,
+        command: `fencing-proxy ${storeCommand(launch, 'restore', RESCUED, '--current')}`,
       },
     ]),
   reloadFailed: () => [
@@ -483,4 +486,15 @@ function otherwiseResume({ launch, leases }: RemedyValues): Case {
       { text: 'If that has succeeded, and asks for no higher generation, start the proxies.' },
     ],
   }
+}
+
+function adviseOnCopy(kind: CopyKind, { launch }: RemedyValues): Advice[] {
+  const commandOf = (name: string) => `fencing-proxy ${storeCommand(launch, name)}`
+  return [
+    {
+      what: 'Find out whether that file, FILE below, still has the newest marks.',
+      why: WHY_NO_COPY[kind],
+      procedure: { cases: copyCases(kind, commandOf, 'FILE') },
+    },
+  ]
 }

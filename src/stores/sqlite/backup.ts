@@ -7,13 +7,15 @@ import { codeOf, messageOf } from '../../base/errors.ts'
 import { StoreError } from '../../core/store/store.ts'
 import { SET_COMPLETE } from './complete.ts'
 import { draftOf, fsyncPath, MODE, nameDraft, removeDraft } from './file.ts'
+import { markAsBackup } from './format.ts'
 
 /** The number of 4 KiB pages copied in one step. A commit waits for at most one step. */
 const PAGES_AT_ONCE = 100
 const FLUSH_AGAIN_MS = 5
 
 /**
- * Copies an open store to a new file, in steps. `db` can be used between the steps. SQLite applies
+ * Copies an open store to a new file, in steps, and marks that file as a backup.
+ * `db` can be used between the steps. SQLite applies
  * those changes to the copy too, so the copy shows the store at the end of the backup. Rejects with
  * a `StoreError`, and then leaves no incomplete file behind.
  *
@@ -29,6 +31,7 @@ export async function backUp(db: Database, path: string, spareBytes = 0): Promis
     // If the store was closed meanwhile, the caller has been told that the backup failed. The file
     // must not appear after that.
     if (!db.open) throw new StoreError('the store is closed')
+    markAsBackup(draft)
     if (!nameDraft(draft, path)) throw new StoreError(alreadyExists(path))
     fsyncPath(dirname(path))
   } catch (error) {

@@ -8,9 +8,10 @@
  * prune. Earlier releases ignore the table.
  */
 import type { Database } from 'better-sqlite3'
-import { joinToken, type Token } from '../../base/token.ts'
+import { highest, joinToken, type Token } from '../../base/token.ts'
 import type { Floors } from '../../core/store/maintenance.ts'
 import { GRANT_TAG } from '../../core/store/metadata.ts'
+import type { KnownTokens } from '../lock-out.ts'
 import { raiseIssueFloor, readIssueFloor } from './maintenance.ts'
 
 /** Undefined if the store was never resumed. */
@@ -30,6 +31,15 @@ export function readConfirmedGeneration(db: Database): bigint | undefined {
   if (generation === undefined) return undefined
   const firstAllowed = (readIssueFloor(db) ?? 0n) + 1n
   return firstAllowed >= joinToken(generation, 0n) ? generation : undefined
+}
+
+export function readKnownTokens(db: Database): KnownTokens {
+  const query = db.prepare<[], { generation: bigint; number: bigint }>(
+    'SELECT generation, number FROM marks ORDER BY generation DESC, number DESC LIMIT 1',
+  )
+  const row = query.safeIntegers().get()
+  const highestMark = highest(row && joinToken(row.generation, row.number), readIssueFloor(db))
+  return { highestMark, generation: readGeneration(db) }
 }
 
 export function readFloors(db: Database): Floors {

@@ -4,6 +4,8 @@ import { join, resolve } from 'node:path'
 import { STORE_FILE } from '../../config/volume.ts'
 import { locateStore } from '../migrations/sqlite/location.ts'
 import { createFile, openErrorOf } from './file.ts'
+import { onlyCopy } from './file-errors.ts'
+import { peekFormat } from './format.ts'
 import { walOf } from './wal.ts'
 
 /**
@@ -12,6 +14,8 @@ import { walOf } from './wal.ts'
  */
 export function initializeFile(configured: string): { readonly existing?: string } {
   const { path, root } = locateStore(configured)
+  const copy = peekFormat(path)?.copy
+  if (copy !== undefined) throw onlyCopy(copy, resolve(path))
   const stores = root === undefined ? [path] : [path, join(root, STORE_FILE)]
   const existing = stores.flatMap((store) => [store, walOf(store)]).find((file) => existsSync(file))
   if (existing !== undefined) return { existing: resolve(existing) }

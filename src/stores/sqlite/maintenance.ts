@@ -11,7 +11,7 @@ import {
   type StoredMark,
 } from '../../core/store/maintenance.ts'
 import { isGrant } from '../../core/store/metadata.ts'
-import { PRUNED_VERSION } from './schema.ts'
+import { changeFormat } from './format.ts'
 import { STAMP } from './stamp.ts'
 
 export function readIssueFloor(db: Database): Token | undefined {
@@ -25,7 +25,7 @@ export function raiseIssueFloor(db: Database, floor: Token): void {
   if ((readIssueFloor(db) ?? -1n) >= floor) return
   db.exec('DELETE FROM issue_floor')
   db.prepare('INSERT INTO issue_floor VALUES ($generation, $number)').run(splitToken(floor))
-  db.pragma(`user_version = ${PRUNED_VERSION}`)
+  changeFormat(db, { isPruned: true })
 }
 
 export const RECORD_GRANT = `

@@ -1,9 +1,10 @@
 /**
- * Functions that `restore` and `store resume` share. Both commands open the file without a session.
- * Everything here blocks.
+ * Functions that `restore`, `store resume` and `store migrate` share. Everything here blocks.
  */
+import { chmodSync, copyFileSync } from 'node:fs'
 import type { Database } from 'better-sqlite3'
 import { maxSilenceMsOf } from '../../core/store/metadata.ts'
+import { MODE } from './file.ts'
 import { StoreFileError } from './file-errors.ts'
 
 /** Deletes all leases and the sealing key. The next start creates a new key. */
@@ -18,6 +19,15 @@ export function longestSilenceMs(db: Database): number {
     .pluck()
     .all()
   return Math.max(...runs.map((about) => maxSilenceMsOf(about ?? '')))
+}
+
+/** Marks the tokens of a copy as spent, because they may have been spent since it was made. */
+export const SPEND_TOKENS = "UPDATE marks SET spent_by = 'restore' WHERE spent_by IS NULL"
+
+/** A plain copy would inherit the mode of a read-only backup. */
+export function copyWritable(from: string, to: string): void {
+  copyFileSync(from, to)
+  chmodSync(to, MODE)
 }
 
 /** Records a clean stop. Opening the store has already moved all presences to `left_behind`. */

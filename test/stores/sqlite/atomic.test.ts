@@ -60,7 +60,7 @@ test('a restore that cannot store a mark changes nothing', async (t) => {
   insert(backup, 'marks', ['/b 10'])
   for (const each of [db, backup]) closeComplete(each)
   await assert.rejects(
-    restore(backup.name, db.name, 0, () => undefined),
+    restore(backup.name, db.name, 'current', 0, () => undefined),
     /staged/,
   )
   assertUnchanged(open(t, db.name))

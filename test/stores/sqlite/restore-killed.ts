@@ -24,4 +24,4 @@ Object.assign(fs, {
 })
 syncBuiltinESMExports()
 const { restore } = await import('../../../src/stores/sqlite/restore.ts')
-await restore(file, path, 0, () => undefined)
+await restore(file, path, 'current', 0, () => undefined)

@@ -16,7 +16,6 @@ import {
 import { dirname, join } from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
-import { showExplanation } from '../../../src/cli/output/explanation.ts'
 import { retain } from '../../../src/base/sqlite-objects.ts'
 import { restore } from '../../../src/stores/sqlite/restore.ts'
 import { StoreError } from '../../../src/core/store/store.ts'
@@ -85,7 +84,8 @@ async function marksAt(path: string): Promise<Marks> {
   return marks
 }
 
-const restoreNow = (file: string, path: string) => restore(file, path, 0, () => undefined)
+const restoreNow = (file: string, path: string) =>
+  restore(file, path, 'current', 0, () => undefined)
 
 describe('a restored store', () => {
   test("a restore keeps marks that are higher or newer than the backup's, and ends the leases and the sealing key each time", async () => {
@@ -95,7 +95,7 @@ describe('a restored store', () => {
       const restored = await restoreNow(backup, path)
       const { aside } = restored
       assert.ok(aside !== undefined)
-      assert.deepEqual([restored.marks, restored.kept, restored.isLossy], [3, kept, false])
+      assert.deepEqual([restored.marks, restored.kept], [3, kept])
       const store = await open(path, { create: false })
       assert.equal(store.leftBehind, false, 'a clean stop stays one')
       assert.deepEqual(await marksOf(store), { '/a': '3', '/b': '2', '/c': '1', '/leased': '1' })
@@ -113,7 +113,8 @@ describe('a restored store', () => {
       const db = retain(new Database(path))
       db.exec("UPDATE marks SET number = 1 WHERE scope = '/leased'")
       db.close()
-      const before = await open(aside)
+      await assert.rejects(open(aside), /is a backup/)
+      const before = await open(aside, { opener: 'recovery' })
       assert.ok(keys.has(String(await before.store.sealingKey(Buffer.from('none')))))
       await before.close(true)
     }
@@ -125,9 +126,8 @@ describe('a restored store', () => {
     const fresh = await open(path)
     await raiseAll(fresh, { '/a': '6', '/b': '1' })
     await fresh.close(false)
-    const { marks, newest, kept, isLossy, problem } = await restoreNow(backup, path)
-    assert.deepEqual([marks, kept, isLossy, problem], [3, 1, true, undefined])
-    assert.ok(newest !== undefined && Math.abs(Date.now() - newest) < 60_000)
+    const { marks, kept, problem } = await restoreNow(backup, path)
+    assert.deepEqual([marks, kept, problem], [3, 1, undefined])
     const store = await open(path)
     assert.equal(store.leftBehind, true, 'what was under way in the store there')
     const row = await store.store.read('/b')
@@ -146,8 +146,8 @@ describe('a restored store', () => {
       else harm(path, backup, problem === 'missing' ? undefined : NO_STORE)
       const restored = await restoreNow(backup, path)
       assert.deepEqual(
-        [restored.problem, restored.kept, restored.isLossy],
-        [problem === 'damaged' ? problem : 'missing', 0, true],
+        [restored.problem, restored.kept],
+        [problem === 'damaged' ? problem : 'missing', 0],
       )
       assert.equal(statSync(path).mode & 0o777, 0o600)
       assert.deepEqual(await marksAt(path), { ...marks, '/leased': '1' })
@@ -165,8 +165,8 @@ describe('a restored store', () => {
     await killed.raise('/lost', token('1'))
     await killed.kill()
     rmSync(`${path}-wal`)
-    const { problem, kept, isLossy } = await restoreNow(backup, path)
-    assert.deepEqual([problem, kept, isLossy], ['incomplete', 2, true])
+    const { problem, kept } = await restoreNow(backup, path)
+    assert.deepEqual([problem, kept], ['incomplete', 2])
     assert.deepEqual(await marksAt(path), { '/a': '3', '/b': '1', '/leased': '1' })
   })
 
@@ -184,8 +184,8 @@ describe('a restored store', () => {
     rmSync(path)
     const said: string[] = []
     const since = performance.now()
-    const restoring = restore(backup, path, 300, (message) => said.push(showExplanation(message)))
-    assert.equal(statSync(path).size, 0, 'a proxy that starts meanwhile must not create a store')
+    const restoring = restore(backup, path, 'current', 300, (message) => said.push(message))
+    await assert.rejects(open(path, { create: false }), /there is no store/)
     await restoring
     assert.ok(performance.now() - since >= 299)
     assert.match(said.join(), /is missing; waits 300ms, until its last writes have settled/)
@@ -323,8 +323,7 @@ describe('a restore that is killed', () => {
         }
         const child = fork(KILLED, [backup, copy, String(step)])
         assert.deepEqual(await once(child, 'exit'), [null, 'SIGKILL'])
-        // The proxy would make a store if there was none.
-        const opening = open(copy)
+        const opening = open(copy, { create: false })
         if (state === 'whole') await (await opening).close(true)
         else await assert.rejects(opening, StoreError)
         await restoreNow(backup, copy)
@@ -366,7 +365,16 @@ describe('a proxy with its backup', () => {
     const { url } = await startUpstream(t)
     const start = () =>
       startProgram(t, url, { folder: where, settings: { ...SHORT_WAITS, leases: {} } })
-    const restoreIt = () => run('restore', backup, '--config', join(where, 'config.json'))
+    let generation = 0
+    const restoreIt = () =>
+      run(
+        'restore',
+        backup,
+        '--generation',
+        String(++generation),
+        '--config',
+        join(where, 'config.json'),
+      )
 
     const first = await open(path)
     await first.raise('/jobs/17', token('1'))
@@ -378,21 +386,17 @@ describe('a proxy with its backup', () => {
     assert.deepEqual(old.map(numberOf), ['2', '3'])
     const inUse = await restoreIt()
     assert.equal(inUse.code, 1)
-    assert.match(inUse.stderr, /in use by another process/)
+    assert.match(inUse.stderr, /a proxy is running/)
     await stop(proxy)
 
     for (const isLost of [false, true]) {
       if (isLost) rmSync(path)
       const { code, stderr } = await restoreIt()
       assert.equal(code, 0, stderr)
-      assert.match(
-        stderr,
-        isLost ? /LOST: marks that rose after 20.* UTC/ : /already had every mark of the backup/,
-      )
       assert.doesNotMatch(stderr, /\n\s+at /)
       proxy = await start()
       const current = await acquire(proxy)
-      assert.equal(numberOf(current), isLost ? '2' : '4')
+      assert.equal(numberOf(current), `${generation}.1`)
       for (const each of old) {
         const { status, body } = await write(proxy.port, each)
         assert.ok(status === 403 || status === 409, `${each}: ${status} ${body}`)

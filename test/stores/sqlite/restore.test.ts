@@ -10,7 +10,6 @@ import {
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import type { Database } from 'better-sqlite3'
-import { showExplanation } from '../../../src/cli/output/explanation.ts'
 import { checkpoint, closeComplete } from '../../../src/stores/sqlite/complete.ts'
 import { openFile } from '../../../src/stores/sqlite/file.ts'
 import { restore } from '../../../src/stores/sqlite/restore.ts'
@@ -28,7 +27,7 @@ function newPath(): string {
 }
 
 function within<T>(path: string, use: (db: Database) => T): T {
-  const { db } = openFile(path, true)
+  const { db } = openFile(path, true, 'recovery')
   try {
     return use(db)
   } finally {
@@ -49,8 +48,8 @@ const about = (silenceMs: number) => `'${JSON.stringify({ silenceMs })}'`
 describe('the writes of a lost store get the longest settle time', () => {
   async function assertWaits(backup: string, settleMs: number, waitMs: number, path = newPath()) {
     let began = Infinity
-    await restore(backup, path, settleMs, (message) => {
-      assert.match(showExplanation(message), new RegExp(`waits ${waitMs}ms`))
+    await restore(backup, path, 'current', settleMs, (message) => {
+      assert.match(message, new RegExp(`waits ${waitMs}ms`))
       began = performance.now()
     })
     assert.ok(performance.now() - began >= waitMs - 1)
@@ -95,7 +94,7 @@ function withEverything(db: Database): void {
 test("a restore of a missing store copies only the backup's marks, and all count as spent", async () => {
   const [backup, path] = [storeWith(withEverything), newPath()]
   const before = readFileSync(backup)
-  await restore(backup, path, 0, ignore)
+  await restore(backup, path, 'current', 0, ignore)
   within(path, (db) => {
     assert.deepEqual(rowsOf(db, 'marks', 'spent_by'), ['/spent 2 worker', '/unspent 3 restore'])
     for (const table of ['leases', 'sealing_key', 'left_behind', 'earlier_runs'])
@@ -107,8 +106,8 @@ test("a restore of a missing store copies only the backup's marks, and all count
 test('a restore over a readable store deletes its leases and its sealing key, but keeps its marks and writes in flight', async () => {
   const backup = storeWith((db) => insert(db, 'marks', ['/new 1', '/spent 1']))
   const path = storeWith(withEverything)
-  const { kept, isLossy, aside = '' } = await restore(backup, path, 0, ignore)
-  assert.deepEqual([kept, isLossy], [2, true])
+  const { kept, aside = '' } = await restore(backup, path, 'current', 0, ignore)
+  assert.equal(kept, 2)
   within(path, (db) => {
     assert.deepEqual(rowsOf(db, 'marks'), ['/new 1', '/spent 2', '/unspent 3'])
     assert.deepEqual(rowsOf(db, 'left_behind'), ['/unspent 3'])
@@ -121,7 +120,7 @@ test('a restore over a readable store deletes its leases and its sealing key, bu
 test('a restore keeps the marks of a store that is put back during the wait', async () => {
   const backup = storeWith((db) => insert(db, 'marks', ['/a 1']))
   const [found, path] = [storeWith((db) => insert(db, 'marks', ['/a 2'])), newPath()]
-  await restore(backup, path, 0, () => renameSync(found, path))
+  await restore(backup, path, 'current', 0, () => renameSync(found, path))
   within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))
 })
 
@@ -137,7 +136,7 @@ function crashedWith(fill: (db: Database) => unknown, suffixes = ['', '-wal']): 
 
 test('a restore from a backup with a -wal includes the marks in the -wal', async () => {
   const [backup, path] = [crashedWith((db) => insert(db, 'marks', ['/a 2'])), newPath()]
-  await restore(backup, path, 0, ignore)
+  await restore(backup, path, 'current', 0, ignore)
   within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))
 })
 
@@ -152,8 +151,8 @@ for (const problem of ['incomplete', 'mismatched']) {
     )
     if (problem === 'mismatched') copyFileSync(`${crashedWith(ignore)}-wal`, `${path}-wal`)
     const backup = storeWith((db) => insert(db, 'marks', ['/a 1', '/b 1']))
-    const restored = await restore(backup, path, 0, ignore)
-    assert.deepEqual([restored.problem, restored.kept, restored.isLossy], [problem, 1, true])
+    const restored = await restore(backup, path, 'current', 0, ignore)
+    assert.deepEqual([restored.problem, restored.kept], [problem, 1])
     within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2', '/b 1']))
   })
 }
@@ -164,7 +163,7 @@ test('a restore does not replace a store whose readable marks cannot be copied',
   // The copy fails at this folder, as it would on a full disk.
   mkdirSync(`${path}-complete`)
   const before = readFileSync(path)
-  await assert.rejects(restore(storeWith(ignore), path, 0, ignore), /EISDIR/)
+  await assert.rejects(restore(storeWith(ignore), path, 'current', 0, ignore), /EISDIR/)
   assert.ok(readFileSync(path).equals(before))
 })
 
@@ -172,7 +171,7 @@ test('a restore moves the -wal of a missing store aside, because SQLite would ap
   const path = crashedWith((db) => insert(db, 'marks', ['/a 1']), ['-wal'])
   const wal = readFileSync(`${path}-wal`)
   const backup = storeWith((db) => insert(db, 'marks', ['/a 2']))
-  const { aside = '' } = await restore(backup, path, 0, ignore)
+  const { aside = '' } = await restore(backup, path, 'current', 0, ignore)
   assert.ok(readFileSync(`${aside}-wal`).equals(wal))
   within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2']))
 })
@@ -181,7 +180,7 @@ test('a restore follows a symbolic link to the store, so that both paths keep on
   const [backup, real, link] = [storeWith(withEverything), newPath(), newPath()]
   writeFileSync(real, 'damaged')
   symlinkSync(real, link)
-  await restore(backup, link, 0, ignore)
+  await restore(backup, link, 'current', 0, ignore)
   within(link, (db) => insert(db, 'marks', ['/later 4']))
   within(real, (db) => assert.equal(valuesOf(db, 'SELECT 1 FROM marks').length, 3))
 })
@@ -189,7 +188,7 @@ test('a restore follows a symbolic link to the store, so that both paths keep on
 test('a restore keeps a damaged store aside', async () => {
   const path = newPath()
   writeFileSync(path, 'damaged'.repeat(1_000))
-  const { aside = '' } = await restore(storeWith(ignore), path, 0, ignore)
+  const { aside = '' } = await restore(storeWith(ignore), path, 'current', 0, ignore)
   assert.equal(readFileSync(aside, 'utf8'), 'damaged'.repeat(1_000))
 })
 
@@ -197,7 +196,7 @@ test('a restore does not replace a file of a later version, or of another progra
   for (const pragma of ['user_version = 99', 'application_id = 1']) {
     const path = storeWith((db) => db.pragma(pragma))
     const before = readFileSync(path)
-    await assert.rejects(restore(storeWith(ignore), path, 0, ignore), StoreError)
+    await assert.rejects(restore(storeWith(ignore), path, 'current', 0, ignore), StoreError)
     assert.ok(readFileSync(path).equals(before), pragma)
   }
 })
@@ -206,5 +205,5 @@ test('a restore does not replace a store that is in use', async (t) => {
   const path = newPath()
   const { db } = openFile(path, true)
   t.after(() => db.close())
-  await assert.rejects(restore(storeWith(ignore), path, 0, ignore), /in use/)
+  await assert.rejects(restore(storeWith(ignore), path, 'current', 0, ignore), /in use/)
 })

@@ -57,11 +57,13 @@ test('a resume says which stored generation it does not lock out', async (t) => 
   assert.deepEqual(await resultsOf(proxy, '7031.1', 17), ['accepted'])
   assert.deepEqual(await resultsOf(proxy, '12.5', 18), ['accepted'])
   await stop(proxy)
-  const resume = (generation: string) =>
-    site.succeed(['store', 'resume', '--generation', generation])
-  for (const generation of ['1', '7031'])
-    assert.match(await resume(generation), /NOT LOCKED OUT: .*up to generation 7031\b/)
-  assert.doesNotMatch(await resume('7032'), /NOT LOCKED OUT/)
+  const resume = (generation: string) => site.run(['store', 'resume', '--generation', generation])
+  for (const generation of ['1', '7031']) {
+    const { code, stderr } = await resume(generation)
+    assert.match(stderr, /NOT LOCKED OUT: .*up to generation 7031\b/)
+    assert.equal(code, 1)
+  }
+  assert.equal((await resume('7032')).code, 0)
 })
 
 test('a resume says that the store already had the generation, unless it has created the store', async (t) => {

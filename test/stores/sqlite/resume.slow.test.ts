@@ -149,7 +149,7 @@ describe('the lowest generation survives', () => {
     await use(file, file.store)
     await file.close(true)
   }
-  const restoreNow = (file: string, path: string) => restore(file, path, 0, ignore)
+  const restoreNow = (file: string, path: string) => restore(file, path, 'current', 0, ignore)
 
   survives('a resume with a lower one', async (path) => {
     assert.equal((await resume(path, { generation: 1n })).generation, 2n)
@@ -219,7 +219,7 @@ test('a restore takes no generation from a damaged store whose issue floor contr
   await resume(path)
   retain(new Database(path)).exec('UPDATE lowest_generation SET generation = 99').close()
   fs.writeFileSync(path, fs.readFileSync(path).fill('x', 4096, 8192))
-  await restore(backup, path, 0, ignore)
+  await restore(backup, path, 'current', 0, ignore)
   assert.equal((await (await open(path)).store.maintenance.status()).floor, undefined)
 })
 

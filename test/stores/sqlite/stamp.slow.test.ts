@@ -137,15 +137,23 @@ describe('a store is refused, and no file changes,', () => {
 describe('a store with a -wal that does not belong to it', () => {
   test('a restore keeps the marks in the main file of a store with a mismatched -wal', async () => {
     const path = storeOf(run.stopped47, run.running41.wal)
-    const { problem, kept, aside } = await restore(storeOf(run.backup42), path, 0, () => undefined)
+    const { problem, kept, aside } = await restore(
+      storeOf(run.backup42),
+      path,
+      'current',
+      0,
+      () => undefined,
+    )
     assert.deepEqual([problem, kept], ['mismatched', JOBS.length])
-    assert.deepEqual(filesOf(aside ?? ''), { main: run.stopped47, wal: run.running41.wal })
+    const main = Buffer.from(run.stopped47)
+    main.writeUInt32BE(8, 60) // The format version of a backup.
+    assert.deepEqual(filesOf(aside ?? ''), { main, wal: run.running41.wal })
     await assertOpensWith(path, '47')
   })
 
   test('a restore refuses a backup with a mismatched -wal', async () => {
     const [backup, path] = [storeOf(run.backup42, run.running41.wal), storeOf()]
-    const restoreNow = () => restore(backup, path, 0, () => undefined)
+    const restoreNow = () => restore(backup, path, 'current', 0, () => undefined)
     await assert.rejects(restoreNow(), /has a -wal beside it that does not belong to it/)
     rmSync(`${backup}-wal`)
     await restoreNow()

@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import type { Commit } from '../../../src/core/store/store.ts'
 import { openFile } from '../../../src/stores/sqlite/file.ts'
-import { PRUNED_VERSION } from '../../../src/stores/sqlite/schema.ts'
 import { storesHere } from '../file.ts'
 import { temporaryFolder } from '../folder.ts'
 import { raise, token } from '../../support/stores/session.ts'
@@ -103,5 +102,5 @@ test('an SQLite store keeps its highest issue floor across a restart, in a forma
   const { db } = openFile(path, false)
   const version = db.pragma('user_version', { simple: true })
   db.close()
-  assert.equal(version, PRUNED_VERSION)
+  assert.equal(version, 7)
 })

@@ -111,21 +111,21 @@ describe('the -wal of a store that was killed', () => {
 
   test('a restore keeps the marks that a damaged -wal holds before the damage', async () => {
     const path = flipped(endOf(43) - 1)
-    assert.equal((await restore(backup, path, 0, () => undefined)).isLossy, true)
+    await restore(backup, path, 'current', 0, () => undefined)
     assert.equal(await markAt(path), token('42'))
   })
 
   test('a restore replaces a store whose -wal and main file are both damaged', async () => {
     const path = flipped(20)
     writeFileSync(path, readFileSync(path).fill(7, 4096))
-    await restore(backup, path, 0, () => undefined)
+    await restore(backup, path, 'current', 0, () => undefined)
     assert.equal(await markAt(path), undefined)
   })
 
   test('a restore keeps the marks of the main file if the -wal header is damaged', async () => {
     const path = flipped(20)
-    const { problem, isLossy } = await restore(backup, path, 0, () => undefined)
-    assert.deepEqual([problem, isLossy], ['incomplete', true])
+    const { problem } = await restore(backup, path, 'current', 0, () => undefined)
+    assert.equal(problem, 'incomplete')
     assert.equal(await markAt(path), token('41'))
   })
 })

@@ -34,8 +34,9 @@ import {
   openFile,
   readEarlierRuns,
   type OpenedFile,
+  type Opener,
 } from '../../sqlite/file.ts'
-import { forEarlierStore, StoreFileError } from '../../sqlite/file-errors.ts'
+import { forEarlierStore, isCopyError, StoreFileError } from '../../sqlite/file-errors.ts'
 import { isLoss } from '../../sqlite/offline.ts'
 import { mergeStores } from './merge.ts'
 import { DiskError, LockedError, StoreError } from '../../../core/store/store.ts'
@@ -90,15 +91,15 @@ export function locateStore(path: string): StoreLocation {
 }
 
 /** Like `openFile`, but first merges the store in the root of the volume, if there is one. */
-export function openLocated(location: StoreLocation, create: boolean): OpenedFile {
+export function openLocated(location: StoreLocation, create: boolean, opener?: Opener): OpenedFile {
   const { path, root } = location
   const former = openFormer(location)
   if (root === undefined || former === undefined) {
-    return withWarning(openFile(path, create), location.warning)
+    return withWarning(openFile(path, create, opener), location.warning)
   }
   let opened: OpenedFile | undefined
   try {
-    opened = openFile(path, true)
+    opened = openFile(path, true, opener)
     if (opened.created) giveTo(former.path, opened.path)
     const marks = mergeStores(opened.db, former.db)
     checkpoint(opened.db)
@@ -134,7 +135,8 @@ export function openFormer({ path, root }: StoreLocation): OpenedFile | undefine
     const lead = `an earlier store has to be merged into ${path}, but`
     const why = {
       ...cause.explanation,
-      ...(isLoss(cause) && forEarlierStore(former, cause.explanation)),
+      ...(isLoss(cause) && forEarlierStore(former, isCopyError(cause) ? {} : cause.explanation)),
+      ...(isCopyError(cause) && { cases: [] }),
       fact: `${lead} ${cause.explanation.fact}`,
       oneLine: `${lead} ${cause.message}`,
     }

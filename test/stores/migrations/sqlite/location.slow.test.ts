@@ -173,7 +173,7 @@ test('a restore keeps the marks of the store in the volume root and ends its lea
   for (const isDamaged of [false, true]) {
     const { path } = await volume(leases('root', 'a'))
     if (isDamaged) writeFileSync(path, '')
-    await restore(backup, path, 0, () => undefined)
+    await restore(backup, path, 'current', 0, () => undefined)
     const store = await open(path)
     assert.deepEqual([await marksOf(store), await allLeases(store.store)], [{ a: 1n, b: 5n }, []])
     assert.deepEqual(await store.store.sealingKey(keyOf('new')), keyOf('new'))

@@ -16,7 +16,7 @@ export async function runCommand([
   backup = '',
 ]: readonly string[]): Promise<void> {
   if (command === 'restore') {
-    await restore(backup, path, 0, ignore)
+    await restore(backup, path, 'current', 0, ignore)
     return
   }
   const store = await SqliteStore.open({ path, create: true }, QUIET)

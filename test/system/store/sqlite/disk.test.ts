@@ -217,7 +217,7 @@ describe('an SQLite store on a faulty disk', { skip: noFaultyDisk }, () => {
     await (await open(other)).close(true)
     for await (const { path, store, marked } of failedCheckpoints()) {
       await store.close(true).catch(() => undefined)
-      const restored = await restore(path, other, 0, () => undefined)
+      const restored = await restore(path, other, 'current', 0, () => undefined)
       assert.ok(restored.marks >= marked.length)
       await assertOpensWith(path, marked)
     }
