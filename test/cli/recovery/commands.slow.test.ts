@@ -8,18 +8,17 @@ import { until } from '../../support/harness.ts'
 import { command } from '../../support/cli/console.ts'
 import { copyStore, fileOf, staged } from './stores.ts'
 
-const [OTHERWISE, LOST] = [/^Otherwise$/, /^To lock them out$/]
-const CURRENT = /^Only if the store was intact and current/
+const OTHERWISE = /^Otherwise$/
 const RESUME = 'store resume --generation 1'
 
-test('the steps of backup lead through restore and resume, so that a token from after the backup stays stale', async (t) => {
+test('the steps of backup lock old owners out, so that a token from after the backup stays stale', async (t) => {
   const it = await staged(t)
   await it.start()
   const advice = it.shows('backup', await it.run(`backup ${it.folder}/new.db`))
   assert.equal(await it.send('44'), 200)
   rmSync(it.store)
   rmSync(`${it.store}-wal`)
-  await it.follow(advice, { cases: [/^If you need to restore it$/, LOST, OTHERWISE] })
+  await it.follow(advice, { cases: [/^If you need to restore it$/, OTHERWISE] })
   await it.assertFences('43', '1.45')
 })
 
@@ -27,37 +26,35 @@ test("backup's restore command works as printed, whatever characters the file's 
   const it = await staged(t)
   await it.start()
   const advice = await it.run(`backup ${it.folder}/"it's \u05d0"`)
-  await it.follow(advice, { cases: [/restore it$/, CURRENT] })
-  await it.assertFences('41', '42')
-})
-
-test('the steps of a restore that has lost marks lock old owners out', async (t) => {
-  const it = await staged(t)
-  writeFileSync(it.store, 'damaged')
-  const output = it.shows('restore-lost', await it.run(`restore ${it.backup}`))
-  await it.follow(output, { cases: [LOST, OTHERWISE] })
+  await it.follow(advice, { cases: [/restore it$/, OTHERWISE] })
   await it.assertFences('42', '1.43')
 })
 
-test('the steps of a restore that has added no mark lock old owners out of an outdated store', async (t) => {
+test('a restore over a damaged store locks old owners out', async (t) => {
   const it = await staged(t)
-  const output = it.shows('restore-kept', await it.run(`restore ${it.backup}`))
-  assert.doesNotMatch(output, /lost/i)
-  await it.follow(output, { cases: [/after a loss$/, OTHERWISE] })
-  await it.assertFences('50', '1.51')
+  writeFileSync(it.store, 'damaged')
+  const output = it.shows('restore-lost', await it.run(`restore ${it.backup} --generation 1`))
+  await it.follow(output, { cases: [OTHERWISE] })
+  await it.assertFences('42', '1.43')
+})
+
+test('a restore with --current keeps the higher marks of the store, and sets no generation', async (t) => {
+  const it = await staged(t)
+  await it.follow(it.shows('restore-kept', await it.run(`restore ${it.backup} --current`)))
+  await it.assertFences('41', '42')
 })
 
 test('restore refuses a plain copy of a store in use, and says what to use instead', async (t) => {
   const it = await staged(t)
   cpSync(fileOf('killed', 'fence.db'), it.backup)
-  it.shows('restore-plain-copy', await it.run(`restore ${it.backup}`, 1))
+  it.shows('restore-plain-copy', await it.run(`restore ${it.backup} --current`, 1))
 })
 
-test('the steps of a restore that finds the store locked keep the proxy stopped until the resume', async (t) => {
+test('the steps of a restore that finds a running proxy keep it stopped until the repetition', async (t) => {
   const it = await staged(t)
   await it.start()
-  const refusal = it.shows('restore-locked', await it.run(`restore ${it.backup}`, 1))
-  await it.follow(refusal, { cases: [/after a loss$/, OTHERWISE] })
+  const refusal = await it.run(`restore ${it.backup} --generation 1`, 1)
+  await it.follow(refusal, { cases: [OTHERWISE], file: join(it.folder, 'rescued.db') })
   await it.assertFences('42', '1.43')
 })
 
@@ -82,7 +79,7 @@ test('the steps after NOT LOCKED OUT lock out the stored generation', async (t) 
   await it.start()
   assert.equal(await it.send('7031.1'), 200)
   await it.stop()
-  const output = it.shows('resume-not-locked-out', await it.run(RESUME))
+  const output = it.shows('resume-not-locked-out', await it.run(RESUME, 1))
   await it.follow(output, {
     cases: [/^If there are any such owners$/, OTHERWISE],
     generation: '7032',
@@ -155,7 +152,7 @@ test('a resume in the wrong directory advises a start only for the store that it
   const it = await staged(t, { settings: { store: { path: 'marks.db' } } })
   const output = await it.type(`cd ${it.folder} && fencing-proxy ${RESUME} --config config.json`)
   assert.ok(
-    output.includes(`1. If ${it.folder}/marks.db is the proxy's store, start the proxy.`),
+    output.includes(`1. If ${it.folder}/marks.db is the proxy's store, start the proxy,`),
     output,
   )
 })
@@ -214,7 +211,7 @@ async function onWrongStore(t: TestContext) {
   const right = join(it.folder, 'right.db')
   cpSync(it.store, right)
   rmSync(it.store)
-  it.settings.store = { path: it.store }
+  await it.run('store init')
   const { file } = await it.start()
   let status = ''
   await until(async () => {

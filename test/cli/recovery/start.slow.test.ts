@@ -45,29 +45,15 @@ test('the steps for a mismatched -wal keep the marks of a store that was copied 
   await it.assertFences('41', '42')
 })
 
-test('the steps for a missing store lock out the owners that another store has admitted meanwhile', async (t) => {
-  const it = await staged(t)
-  LOSSES.missing(it)
-  it.settings.store = { path: it.store }
-  await it.start()
-  assert.equal(await it.send('50'), 200)
-  await it.stop()
-  it.settings.store = { path: it.store, create: false }
-  LOSSES.missing(it)
-  const putBack = () => copyStore(it, 'stopped')
-  await it.follow(await it.failToStart(), { cases: LOCK_OUT, putBack, backup: it.backup })
-  await it.assertFences('43', '1.51')
-})
-
-test('the steps for a missing store end the leases of the lost store', async (t) => {
+test('the steps for a damaged store end its leases', async (t) => {
   const it = await staged(t, { settings: { leases: {} } })
   const { port } = await it.start()
   // The staged store has a crashed run without leases, so none is granted until that has settled.
   await until(async () => (await acquire(port, { scope: '/jobs/18' })).status === 201)
   const old = await leased(port, { scope: '/jobs/17' })
   await it.stop()
-  LOSSES.missing(it)
-  await it.follow(await it.failToStart(), { cases: LOCK_OUT, backup: it.backup })
+  LOSSES.damaged(it)
+  await it.follow(await it.failToStart(), { cases: [OTHERWISE], backup: it.backup })
   await it.stop()
   const next = await leased((await it.start()).port, { scope: '/jobs/17' })
   // The sealing key was lost with the store.

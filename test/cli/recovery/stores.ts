@@ -56,7 +56,6 @@ export async function staged(t: TestContext, options?: Options) {
 }
 
 export const LOSSES = {
-  missing: ({ data }: Operator) => rmSync(data, { recursive: true }),
   'lone-wal'(it: Operator) {
     copyStore(it, 'killed')
     rmSync(it.store)

@@ -11,6 +11,7 @@ import { ExplainedError, type Step } from '../../../src/base/explanation.ts'
 import { quoted } from '../../../src/base/shell.ts'
 import { showExplanation } from '../../../src/cli/output/explanation.ts'
 import { completeCommands } from '../../../src/cli/place.ts'
+import { SqliteStore } from '../../../src/stores/sqlite/sqlite.ts'
 import { CLI } from '../built.ts'
 import { exitCodeIn } from '../exit-code.ts'
 import { startUpstream, temporaryFolder, until, write } from '../harness.ts'
@@ -23,6 +24,7 @@ import {
   type Started,
 } from '../program.ts'
 import { assertSnapshot } from '../snapshot.ts'
+import { QUIET } from '../stores/session.ts'
 import { assertShortLines, stepsFor } from './printed-steps.ts'
 
 /** What the operator knows and has. */
@@ -106,6 +108,14 @@ export async function operate(t: TestContext, options: Options = {}) {
     return status
   }
 
+  /** Whether a proxy would not open the SQLite store as it is now. */
+  async function isRefused(): Promise<boolean> {
+    if (JSON.stringify(settings.store).includes('"type"')) return false
+    const opened = await SqliteStore.open({ path: store, create: false }, QUIET).catch(() => undefined)
+    await opened?.close()
+    return opened === undefined
+  }
+
   async function follow(output: string, situation: Situation = {}): Promise<void> {
     const { backup, file = backup, generation = '1', putBack, finished } = situation
     const cases = [...(situation.cases ?? [])]
@@ -113,13 +123,13 @@ export async function operate(t: TestContext, options: Options = {}) {
 
     /** A supervisor would restart the proxy between any two steps. */
     const whileStopped = async (action: () => unknown) => {
-      assert.ok(isKeptStopped, 'no step has kept the proxy from restarting')
+      assert.ok(isKeptStopped || (await isRefused()), 'no step has kept the proxy from restarting')
       await action()
     }
     const run = (command = '', target = file) =>
       type(
         command
-          .replace(/ FILE$/, () => ` ${quoted(target ?? '')}`)
+          .replace(/ FILE(?= |$)/, () => ` ${quoted(target ?? '')}`)
           .replace(/ (N|GENERATION)$/, ` ${generation}`),
       )
     const moveAway = (...files: string[]) =>
@@ -137,11 +147,10 @@ export async function operate(t: TestContext, options: Options = {}) {
         return
       }
       if (says(/^If you have no backup/) && backup !== undefined) return
-      if (says(/^If its folder is gone, create it/)) mkdirSync(data, { recursive: true })
       if (says(/Raise token.max/) && settings.token?.max !== undefined)
         settings.token = { max: `${generation}.1000` }
 
-      if (says(/If you have a backup FILE, restore it:$/)) {
+      if (says(/^If you have a backup FILE, restore it/)) {
         if (backup !== undefined) await whileStopped(() => run(command, backup))
       } else if (says(/^If its store was deleted, back that up first|^Repeat it with/))
         await run(command)
@@ -227,7 +236,6 @@ export async function operate(t: TestContext, options: Options = {}) {
     shows(name: string, output: string): string {
       const text = output
         .replaceAll(folder, '/srv')
-        .replace(/\d{4}-\d\d-\d\d [\d:]+ UTC/g, '2026-03-03 09:15:00 UTC')
         .replace(/before-restore-\w+/g, 'before-restore-TIME')
         .replace(/(?<=process |127\.0\.0\.1:|store, of )\d+/g, '4000')
       assertShortLines(text)
@@ -239,4 +247,4 @@ export async function operate(t: TestContext, options: Options = {}) {
 
 /** Decisions, checks, and steps whose effect these tests do not depend on. */
 const NEEDS_NO_ACTION =
-  /^(Choose a|Raise token.max|Workers with|If its folder|Check |Take the token|Wait |Do nothing|Begin a new generation|Correct the cause|If you have no backup, copy)/
+  /^(Choose a|Raise token.max|Workers with|Check |Take the token|Wait |Do nothing|Begin a new generation|Correct the cause)/

@@ -65,8 +65,8 @@ describe('the rarer messages about an SQLite store', { skip: LONG_ROUND }, () =>
     it.shows('backup-names', refusals.join(''))
     await it.run(`backup ${it.folder}/fence-backup.db`)
     const advice = await it.run(`backup ${it.backup} --force`)
-    await it.follow(advice, { cases: [/restore it$/, /intact and current/] })
-    await it.assertFences('41', '42')
+    await it.follow(advice, { cases: [/restore it$/, OTHERWISE] })
+    await it.assertFences('42', '1.43')
   })
 
   test('the step of a backup that cannot write to its directory, or to a terminal, saves every mark', async (t) => {
@@ -88,7 +88,7 @@ describe('the rarer messages about an SQLite store', { skip: LONG_ROUND }, () =>
       await it.follow(refusal, { file })
       await it.stop()
       rmSync(it.store)
-      await it.run(`restore ${file}`)
+      await it.run(`restore ${file} --current`)
       rmSync(file)
       await it.start()
       await it.assertFences('41', '42')
@@ -106,7 +106,7 @@ describe('the rarer messages about an SQLite store', { skip: LONG_ROUND }, () =>
     setPragma(foreign, 'application_id = 1')
     setPragma(newer, 'user_version = 1000')
     let refusals = ''
-    for (const file of files) refusals += await it.run(`restore ${file}`, 1)
+    for (const file of files) refusals += await it.run(`restore ${file} --current`, 1)
     it.shows('restore-unfit', refusals)
     await it.start()
     await it.assertFences('41', '42')
@@ -115,9 +115,9 @@ describe('the rarer messages about an SQLite store', { skip: LONG_ROUND }, () =>
   test('restore accepts a backup once a -wal that does not belong to it was moved away', async (t) => {
     const it = await staged(t)
     cpSync(fileOf('killed', 'fence.db-wal'), `${it.backup}-wal`)
-    it.shows('restore-other-wal', await it.run(`restore ${it.backup}`, 1))
+    it.shows('restore-other-wal', await it.run(`restore ${it.backup} --current`, 1))
     rmSync(`${it.backup}-wal`)
-    await it.follow(await it.run(`restore ${it.backup}`), { cases: [/intact and current/] })
+    await it.follow(await it.run(`restore ${it.backup} --current`))
     await it.assertFences('41', '42')
   })
 
@@ -191,22 +191,22 @@ describe('the rarer messages about an SQLite store', { skip: LONG_ROUND }, () =>
 
   test('NOT LOCKED OUT advises a start if no old owner has a token of the stored generation', async (t) => {
     const it = await withMark(t, '7031.1')
-    await it.follow(await it.run(RESUME), { cases: [OTHERWISE] })
+    await it.follow(await it.run(RESUME, 1), { cases: [OTHERWISE] })
     await it.assertFences('42', '7031.1')
   })
 
   test('the steps after NOT LOCKED OUT of a repeated resume lock out the stored generation', async (t) => {
     const it = await withMark(t, '7031.1')
-    await it.run(RESUME)
-    const output = it.shows('resume-repeated-not-locked-out', await it.run(RESUME))
+    await it.run(RESUME, 1)
+    const output = it.shows('resume-repeated-not-locked-out', await it.run(RESUME, 1))
     await it.follow(output, { cases: [OTHERWISE, OTHERWISE], generation: '7032' })
     await it.assertFences('7031.1', '7032.1')
   })
 
   test('a repeated resume advises a start if only new owners have tokens of its generation', async (t) => {
     const it = await withMark(t, '1.43')
-    await it.run(RESUME)
-    const output = await it.run(RESUME)
+    await it.run(RESUME, 1)
+    const output = await it.run(RESUME, 1)
     assert.match(output, /NOT LOCKED OUT/)
     await it.follow(output, { cases: [/^Only if you have just repeated/] })
     await it.assertFences('42', '1.43')

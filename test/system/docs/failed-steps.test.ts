@@ -31,10 +31,8 @@ function needsSuccess(text: string, action: RegExp): boolean {
   return (sentence ?? assert.fail(`${String(action)} is not in: ${text}`)).includes('has succeeded')
 }
 
-/** A running proxy that creates a missing store, as by default. */
 async function startOperator(t: TestContext) {
   const it = await operate(t)
-  it.settings.store = { path: it.store }
   return { it, proxy: await it.start() }
 }
 
@@ -59,7 +57,6 @@ describe('a resume that fails', () => {
   /** Each returns the advice for the time after the resume. The proxy is stopped. */
   const ADVICE: Record<string, (it: Operator) => Promise<string>> = {
     'the manual': () => Promise.resolve(read(RECOVERY).split('### 5. Start the proxy\n')[1] ?? ''),
-    restore: async (it) => lastStep(await it.run('restore old.db'), /^To lock them out$/),
     async status(it) {
       const output = await statusWith(await it.start(), 'The store has lost marks')
       await it.stop()
@@ -70,11 +67,11 @@ describe('a resume that fails', () => {
   for (const [source, adviceOf] of Object.entries(ADVICE)) {
     test(`is not followed by a start, in the steps of ${source}`, async (t) => {
       const { it, proxy } = await startOperator(t)
-      await it.run('backup old.db')
       assert.equal(await it.send('42'), 200)
       await historyWritten(proxy)
       await it.stop()
       rmSync(it.store)
+      await it.run('store init')
       const advice = await adviceOf(it)
 
       await it.run('store resume --generation N', 2)
@@ -107,9 +104,9 @@ describe('the rescue of a deleted store', () => {
       assert.match(await it.run('backup rescued-marks.db', 1), /exists already/)
       if (needsSuccess(advice, /stop the proxy/)) await it.run('backup new.db')
       await it.stop()
-      await it.run('restore mistyped.db', 1)
+      await it.run('restore mistyped.db --current', 1)
       const file = /use a new name|restore FILE/.test(advice) ? 'new.db' : 'rescued-marks.db'
-      if (needsSuccess(advice, /\bstart (the proxy|it)/)) await it.run(`restore ${file}`)
+      if (needsSuccess(advice, /\bstart (the proxy|it)/)) await it.run(`restore ${file} --current`)
       await assertFencesAfterStart(it)
     })
   }

@@ -197,7 +197,8 @@ for (const [loss, source, startStore, skip] of CASES) {
 
       if (site.store.repair !== undefined) await site.follow(site.store.repair)
       await site.store.afterRepair?.()
-      await site.follow('resume')
+      // A restore sets the generation itself.
+      if (site.store.repair !== 'restore') await site.follow('resume')
       await site.serve()
       await site.follow(source)
 

@@ -41,7 +41,7 @@ overEach(3, (server) => {
     assert.equal(await verdict(replica, '12.5', 18), 200)
     await stop(replica)
     const { status, stderr } = await resume(t, store)
-    assert.equal(status, 0)
+    assert.equal(status, 1)
     assert.match(stderr, /NOT LOCKED OUT: .*up to generation 7031\b/)
   })
 

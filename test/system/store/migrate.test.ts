@@ -20,11 +20,12 @@ async function move(t: TestContext, store: object, opened: SharedStoreConfig): P
   const key = await old.sealingKey(randomBytes(32))
   await old.close()
 
-  for (const result of [/^fencing-proxy: copied 3 marks to .*\n.*copied 1 lease\n/, /3 marks/]) {
-    const { status, stderr } = await run(t, store, 'migrate', '--from', file)
-    assert.equal(status, 0, stderr)
-    assert.match(stderr, result)
-  }
+  const first = await run(t, store, 'migrate', '--from', file)
+  assert.match(first.stderr, /^fencing-proxy: copied 3 marks to .*\n.*copied 1 lease\n/)
+  assert.equal(first.status, 0)
+  const repeated = await run(t, store, 'migrate', '--from', file)
+  assert.match(repeated.stderr, /was migrated before/)
+  assert.equal(repeated.status, 1)
   const storage = await openShared(opened, QUIET)
   t.after(() => storage.close())
   assert.deepEqual(await marksIn(storage), marks)
@@ -43,7 +44,7 @@ async function move(t: TestContext, store: object, opened: SharedStoreConfig): P
   )
 
   await storage.halt('a test')
-  const halted = await run(t, store, 'migrate', '--from', file)
+  const halted = await run(t, store, 'migrate', '--from', file, '--current')
   assert.equal(halted.status, 1)
   assert.match(halted.stderr, /store resume/)
   const resumed = await run(t, store, 'resume', '--generation', '4')

@@ -23,7 +23,7 @@ function restore(backup: string, folder: string): void {
     FENCING_PROXY_UPSTREAM_URL: 'http://127.0.0.1:9000',
     FENCING_PROXY_SCOPE: '/a',
   }
-  execFileSync(process.execPath, [CLI, 'restore', backup, '--data', folder], { stdio: 'pipe', env })
+  execFileSync(process.execPath, [CLI, 'restore', backup, '--current', '--data', folder], { stdio: 'pipe', env })
 }
 
 test('a restore over a merged store ends the lease whose key was imported', async (t) => {

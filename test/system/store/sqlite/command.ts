@@ -3,6 +3,7 @@ import { fileURLToPath } from 'node:url'
 import { prune } from '../../../../src/stores/prune.ts'
 import { reset } from '../../../../src/stores/reset.ts'
 import { restore } from '../../../../src/stores/sqlite/restore.ts'
+import { resumeFile } from '../../../../src/stores/sqlite/resume.ts'
 import { SqliteStore } from '../../../../src/stores/sqlite/sqlite.ts'
 import { QUIET, token } from '../../../support/stores/session.ts'
 
@@ -15,8 +16,12 @@ export async function runCommand([
   path = '',
   backup = '',
 ]: readonly string[]): Promise<void> {
-  if (command === 'restore') {
-    await restore(backup, path, 'current', 0, ignore)
+  if (command === 'restore' || command === 'restore-generation') {
+    await restore(backup, path, command === 'restore' ? 'current' : 1n, 0, ignore)
+    return
+  }
+  if (command === 'resume') {
+    await resumeFile({ path, create: true, generation: 1n, silenceMs: 0 }, ignore)
     return
   }
   const store = await SqliteStore.open({ path, create: true }, QUIET)

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { cpSync, existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { after, describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
@@ -28,7 +28,7 @@ const JOBS = Array.from({ length: 102 }, (_, i) => `/jobs/${i}`)
 const STORE = 'fencing-proxy/fence.db'
 
 interface Scenario {
-  readonly command: 'open' | 'restore' | 'prune' | 'reset'
+  readonly command: 'open' | 'restore' | 'restore-generation' | 'resume' | 'prune' | 'reset'
   /** Changes the volume, whose store has the marks 42 in all jobs, a lease and a wrong mark. */
   readonly prepare?: (t: TestContext, volume: string) => Promise<void> | void
   /** The scopes whose mark is above 41. The default is all jobs. */
@@ -61,7 +61,7 @@ async function start(volume: string, check: (store: Store) => Promise<void>) {
   const copy = `${volume}-started`
   rmSync(copy, { recursive: true, force: true })
   cpSync(volume, copy, { recursive: true, verbatimSymlinks: true })
-  const open = () => SqliteStore.open({ path: path.join(copy, STORE), create: true }, QUIET)
+  const open = () => SqliteStore.open({ path: path.join(copy, STORE), create: false, opener: 'proxy' }, QUIET)
   const store = await onVolume(copy, open).catch((error: unknown) => error)
   if (store instanceof StoreError) return printedText(store)
   assert.ok(store instanceof SqliteStore)
@@ -77,6 +77,13 @@ async function assertRefuses41(store: Store, scopes: readonly string[] = JOBS): 
 
 const assertNoLeases = async (store: Store) => assert.deepEqual(await leasesIn(store), [])
 const damage = (volume: string) => writeFileSync(path.join(volume, STORE), 'x'.repeat(4096))
+
+/** Replaces the store and the backup with a backup that has the marks 41. */
+function outdate(volume: string): void {
+  const backup = path.join(volume, '../backup.db')
+  retain(new Database(backup)).exec('UPDATE marks SET number = 41 WHERE number = 42').close()
+  cpSync(backup, path.join(volume, STORE))
+}
 
 /** Replaces the store with that of a proxy that was killed. */
 function storeOf(fixture: string): Scenario {
@@ -102,6 +109,21 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
   'a restore over an intact store': { command: 'restore', assertDone: assertNoLeases },
   'a restore of a missing store': {
     command: 'restore',
+    prepare: (_, volume) => rmSync(path.join(volume, STORE)),
+    isLost: true,
+  },
+  'a restore with a generation over an outdated backup': {
+    command: 'restore-generation',
+    prepare: (_, volume) => outdate(volume),
+    isLost: true,
+  },
+  'a resume of an outdated backup': {
+    command: 'resume',
+    prepare: (_, volume) => outdate(volume),
+    isLost: true,
+  },
+  'a resume of a missing store': {
+    command: 'resume',
     prepare: (_, volume) => rmSync(path.join(volume, STORE)),
     isLost: true,
   },
@@ -169,10 +191,9 @@ describe('in SQLite', { skip: noFaultyDisk }, () => {
         const { signal, status, stderr } = spawnSync(process.execPath, [COMMAND, ...args], { env })
         const wasKilled = signal === 'SIGKILL'
         if (wasKilled) {
-          // Until a restore has checked its backup, a missing store stays missing.
-          const refusal = isLost && !existsSync(file) ? undefined : await start(volume, assertSafe)
+          const refusal = await start(volume, assertSafe)
           if (refusal !== undefined) {
-            assert.match(refusal, /fencing-proxy restore FILE/)
+            assert.match(refusal, /fencing-proxy store resume/)
             refusals++
           }
           await onVolume(volume, () => runCommand(args))
