@@ -105,8 +105,6 @@ describe('a new installation', () => {
     await server.assertRefuses(stale)
   })
 
-  testWith(installed, 'no stale write lands in a recovery by the manual', recoverByManual)
-
   testWith(installed, 'the proxy fences an API on a Unix socket', async (server) => {
     await moveApiToUnixSocket(server)
     await server.assertRefuses(await server.takeOver())
@@ -120,4 +118,6 @@ describe('a new installation', () => {
     await server.assertRefuses(stale)
     assert.match(await server.type('sudo journalctl --boot --unit fencing-proxy'), /unclean_start/)
   })
+
+  testWith(installed, 'no stale write lands in a recovery by the manual', recoverByManual)
 })

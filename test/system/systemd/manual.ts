@@ -5,7 +5,6 @@ import { captures, prose, read, samplesOf } from '../../support/docs/pages.ts'
 export const ADOPTION = 'docs/start/adoption.md'
 export const BACKUP = 'docs/operate/backup.md'
 export const INSTALL = 'docs/start/install.md'
-export const RECOVERY = 'docs/operate/recovery.md'
 export const SERVICE = 'docs/deploy/service.md'
 
 /** The page's last code block that is marked `sample=NAME`. */

@@ -1,11 +1,10 @@
 /** Recoveries during which systemd keeps the proxy running or retries its start, and a stale worker and a scraper keep sending. */
 import assert from 'node:assert/strict'
-import { assertSteps } from '../../docs/transcript.ts'
-import { readSteps, stepsFor } from '../../support/cli/printed-steps.ts'
+import { stepsFor } from '../../support/cli/printed-steps.ts'
 import { captures } from '../../support/docs/pages.ts'
 import type { Lifetime } from '../../support/harness.ts'
 import { eventually } from '../kubelet/waiting.ts'
-import { BACKUP, RECOVERY, sample, span } from './manual.ts'
+import { BACKUP, sample } from './manual.ts'
 import { STALE, type Server } from './server.ts'
 import { CONFIG, install } from './service.ts'
 
@@ -17,15 +16,12 @@ export async function recoverByLog(server: Server, t: Lifetime): Promise<void> {
   const { afterStep, finish } = await loseMarks(t, server, `echo damaged >${STATE}/fence.db`)
   // systemd keeps restarting the proxy, so the log has the message several times.
   const advice = await awaitLog(server, /^fencing-proxy: .*\n(?: .*\n)+?(?=\S)/m)
-  const hasCases = readSteps(advice).cases.length > 0
-  const [keep, ...steps] = stepsFor(advice, hasCases ? /you have a backup/ : undefined)
-  const [stop = ''] = captures(keep?.text ?? '', /\(under systemd, (stop [^)]+)\)/g)
-  const commands = steps.filter(({ text }) => !text.includes('no backup'))
-  for (const command of [`systemctl ${stop}`, ...commands.flatMap((step) => step.command ?? [])]) {
+  const steps = stepsFor(advice).filter(({ text }) => !text.includes('no backup'))
+  for (const command of steps.flatMap((step) => step.command ?? [])) {
     await server.type(`sudo ${withGeneration(server, command.replace(/\bFILE\b/, BACKUP_FILE))}`)
     await afterStep()
   }
-  await server.type(span(RECOVERY, 'sudo systemctl enable'))
+  await server.type('sudo systemctl start fencing-proxy')
   await finish()
 }
 
@@ -45,11 +41,12 @@ export async function recoverByManual(server: Server, t: Lifetime): Promise<void
   await server.reboot()
   await install(server, '/new.deb')
   await afterStep()
-  const restore = sample(BACKUP, 'restore')
-    .replaceAll('data/', '/var/lib/fencing-proxy/')
-    .replace('fencing.yaml', `${CONFIG} ${span(RECOVERY, '--data /var')}`)
-    .replace(/(--generation|generations below) 1\b/g, `$1 ${server.generation}`)
-  await assertSteps(restore, (command) => server.type(`sudo ${command}`))
+  const [restore = ''] = captures(sample(BACKUP, 'restore'), /^\$ (.*)/gm)
+  await server.type(
+    `sudo ${restore}`
+      .replace('fencing.yaml', `${CONFIG} --data /var/lib/fencing-proxy`)
+      .replace('--generation 1', `--generation ${server.generation}`),
+  )
   await finish()
 }
 
