@@ -5,10 +5,11 @@ import { once } from 'node:events'
 import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
-import { INSTALLED_DATA } from '../../src/config/volume.ts'
+import { INSTALLED_DATA, STORE_FILE } from '../../src/config/volume.ts'
 import type { Container } from '../../src/kubernetes/model/pod.ts'
 import { CLI } from '../support/built.ts'
 import { portOf, temporaryFolder, until, type Lifetime } from '../support/harness.ts'
+import { createMissingStore } from '../support/new-store.ts'
 
 export interface Surroundings {
   /** The URL that replaces the container's upstream. */
@@ -19,13 +20,15 @@ export interface Surroundings {
   readonly cli?: string
   /** The folders of volumes, by their names. Any other volume is empty. */
   readonly volumes?: Readonly<Record<string, string>>
+  /** Otherwise the image's data directory first gets an SQLite store, as from `store init`. */
+  readonly withoutStore?: boolean
 }
 
 /** Only the addresses and the folders differ from the container's. The process ends with `t`. */
 export async function spawnContainer(
   t: Lifetime,
   container: Container,
-  { upstream, config, cli = CLI, volumes = {} }: Surroundings,
+  { upstream, config, cli = CLI, volumes = {}, withoutStore = false }: Surroundings,
 ) {
   const root = await temporaryFolder(t)
   const mounts = container.volumeMounts ?? []
@@ -56,6 +59,7 @@ export async function spawnContainer(
   // The image's working directory.
   const cwd = root + INSTALLED_DATA
   await mkdir(cwd, { recursive: true })
+  if (!withoutStore) createMissingStore({ path: path.join(cwd, STORE_FILE) })
   const child = spawn(process.execPath, [cli, ...args], {
     cwd,
     env,

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
 import net from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { loadConfig } from '../../../src/config/config.ts'
@@ -20,6 +21,7 @@ import { assertValid } from '../../deploy/schema.ts'
 import { helm, lackingTools, provide, runTool } from '../../support/tools.ts'
 import { containerOf, parsePod } from '../../support/kubernetes/samples.ts'
 import { runInjectCheck } from '../../support/kubernetes/texts.ts'
+import { createMissingStore } from '../../support/new-store.ts'
 import { CLI } from '../../support/built.ts'
 
 const skip = lackingTools()
@@ -37,6 +39,14 @@ const render = async (...settings: string[]) => {
   const set = [...NEEDED, ...settings].flatMap((setting) => ['--set', setting])
   return readObjects(await helm('template', 'jobs-api-gateway', CHART, ...set))
 }
+
+/** Helm 3 needs a cluster even for a dry run. */
+function dryRun(...settings: string[]): Promise<string> {
+  const flags = ['--dry-run=client', '--set', [...NEEDED, ...settings].join()]
+  return runTool(provide('helm', '4.2.0'), ['install', 'a', CHART, ...flags])
+}
+
+const inHours = (hours: number) => new Date(Date.now() + hours * 3_600_000).toISOString()
 
 /** What a static manifest says of an object, too. */
 function bare({ metadata, ...object }: KubernetesObject): object {
@@ -135,9 +145,7 @@ describe('the chart of the gateway', { skip }, () => {
       ['config.shutdownDelay=5s,config.leases=false', false],
       ['config.shutdownDelay=0s,leases=true', false],
     ] as const) {
-      const flags = ['--dry-run=client', '--set', [...NEEDED, values].join()]
-      // Helm 3 needs a cluster even for a dry run.
-      const output = await runTool(provide('helm', '4.2.0'), ['install', 'a', CHART, ...flags])
+      const output = await dryRun(values)
       assert.equal(output.includes('Remove config.shutdownDelay'), warns, values)
     }
   })
@@ -160,10 +168,42 @@ describe('the chart of the gateway', { skip }, () => {
     }
   })
 
-  test('passes store.create on, with either value', async () => {
-    for (const create of [true, false]) {
+  test('passes store.create on', async () => {
+    for (const create of ['always', false]) {
       const files = at(ofKind(await render(`config.store.create=${create}`), 'ConfigMap'), 'data')
       assert.deepEqual(files, { 'config.yaml': `store:\n  create: ${create}` })
+    }
+  })
+
+  test('starts a gateway that creates its store, given an unquoted time', async (t) => {
+    const values = `${await temporaryFolder(t)}/values.yaml`
+    await writeFile(values, `config:\n  store:\n    createUntil: ${inHours(1)}\n`)
+    const flags = ['--values', values, '--set', NEEDED.join()]
+    const objects = readObjects(await helm('template', 'a', CHART, ...flags))
+    const [config = ''] = Object.values(
+      ofKind(objects, 'ConfigMap')['data'] as Record<string, string>,
+    )
+    const pod = parsePod(at(ofKind(objects, 'StatefulSet'), 'spec.template'))
+    const { url: upstream } = await startUpstream(t)
+    const port = await startContainer(t, containerOf(pod, 'fencing-proxy'), {
+      upstream,
+      config,
+      withoutStore: true,
+    })
+    assert.equal((await write(port, 42)).status, 200)
+  })
+
+  test('prints store init unless the gateway creates its store, and warns of a distant time', async () => {
+    for (const [values, init, warning] of [
+      [[], true, false],
+      [[`config.store.createUntil=${inHours(-1)}`], true, false],
+      [[`config.store.createUntil=${inHours(23)}`], false, false],
+      [[`config.store.createUntil=${inHours(25)}`], true, true],
+      [['config.store.create=always'], false, true],
+    ] as const) {
+      const notes = await dryRun(...values)
+      const command = 'kubectl exec a-0 --namespace default -- fencing-proxy store init\n'
+      assert.deepEqual([notes.includes(command), notes.includes('WARNING')], [init, warning], notes)
     }
   })
 
@@ -192,7 +232,12 @@ describe('the chart of the gateway', { skip }, () => {
       ['podAnnotations.checksum/config=a', /podAnnotations has checksum\/config/],
       ['fullnameOverride=Jobs_API', /fullnameOverride.* does not match pattern/],
       ['config.store.type=postgres', /you need no gateway.*see "Changing the store" in the manual/],
-      ['config.store.create=no', /config\.store may only set create to true or false/],
+      [
+        'config.store.create=true',
+        /"Upgrading from 1\.0\.4".*\n.*--set config\.store\.create=false/,
+      ],
+      ['config.store.createUntil=2027-01-31', /a time with seconds and a zone/],
+      ['config.store.createUntil=2027-02-31T18:00:00Z', /a time with seconds and a zone/],
       ['config.store.create=false,config.store.path=/tmp/a', /config\.store may only set create/],
       ['config.shutdownTimeout=60s', /look at the value shutdownSeconds/],
       ['replicas=2', /'replicas' not allowed/],
@@ -269,6 +314,7 @@ test('the gateway, started as its manifest says, fences an API with two replicas
     FENCING_PROXY_UPSTREAM_RESPONSE_TIMEOUT: '2s',
     FENCING_PROXY_FENCE_SETTLE: '0s',
   }
+  createMissingStore({ path: `${here['--data']}/fence.db` })
   const gateway = spawn(process.execPath, [CLI, ...args], { env, stdio: 'ignore' })
   t.after(() => gateway.kill('SIGKILL'))
   const isReady = () =>

@@ -6,10 +6,11 @@ import assert from 'node:assert/strict'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
+import { INSTALLED_DATA } from '../../../src/config/volume.ts'
 import { decide } from '../../../src/kubernetes/inject/patch.ts'
 import type { Container, Pod } from '../../../src/kubernetes/model/pod.ts'
 import { spawnContainer, startContainer, type Surroundings } from '../../deploy/container.ts'
-import { startUpstream, temporaryFolder } from '../../support/harness.ts'
+import { startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { at, type KubernetesObject } from '../../support/kubernetes/objects.ts'
 import { containerOf, INJECTOR, parsePod } from '../../support/kubernetes/samples.ts'
 
@@ -76,8 +77,22 @@ export async function createNamespace(t: TestContext, databaseUrl?: string) {
     ]
     const files = objects.find(({ kind }) => kind === 'ConfigMap')?.['data']
     const config = (files as Record<string, string> | undefined)?.['config.yaml']
-    const surroundings = { upstream: api.url, volumes, ...(config !== undefined && { config }) }
+    const surroundings = {
+      upstream: api.url,
+      volumes,
+      withoutStore: true,
+      ...(config !== undefined && { config }),
+    }
     return [{ ...container, env }, surroundings]
+  }
+
+  async function start(pod: Pod): Promise<Run> {
+    const child = await spawnContainer(t, ...(await prepare(pod)))
+    const run: Run = { log: '' }
+    for (const stream of [child.stdout, child.stderr])
+      stream.on('data', (chunk: Buffer) => (run.log += chunk.toString()))
+    child.on('close', (code) => (run.exitCode = code ?? 137))
+    return run
   }
 
   return {
@@ -100,13 +115,17 @@ export async function createNamespace(t: TestContext, databaseUrl?: string) {
       }
     },
 
-    async run(pod: Pod): Promise<Run> {
-      const child = await spawnContainer(t, ...(await prepare(admit(pod))))
-      const run: Run = { log: '' }
-      for (const stream of [child.stdout, child.stderr])
-        stream.on('data', (chunk: Buffer) => (run.log += chunk.toString()))
-      child.on('close', (code) => (run.exitCode = code ?? 137))
-      return run
+    run: async (pod: Pod) => start(admit(pod)),
+
+    /** Does what `kubectl exec` does in the proxy's container. Rejects if the command fails. */
+    async exec(command: string): Promise<void> {
+      const pod = firstPod(workloadIn(objects))
+      const proxy = containerOf(pod, 'fencing-proxy')
+      // The command would find this directory by itself, but here it has another path.
+      proxy.args = [...command.split(' '), `--data=${INSTALLED_DATA}`]
+      const run = await start(pod)
+      await until(() => run.exitCode !== undefined, `${command} ends`, 60_000)
+      assert.equal(run.exitCode, 0, run.log)
     },
   }
 }

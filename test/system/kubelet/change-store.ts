@@ -33,9 +33,10 @@ export function testChangeOfStore(cluster: () => Promise<Cluster>): void {
     await createVolume(workload.cluster)
     await saveManifest(readSample(SAMPLE))
     await type('kubectl apply -f manifest.json')
+    await workload.createStore()
     await workload.rollOut(1)
     const [client, job] = [await workload.client(), newJob()]
-    assert.equal((await client.write({ job, token: 42 })).outcome, '200 accepted')
+    assert.equal((await client.writeOnceAvailable({ job, token: 42 })).outcome, '200 accepted')
 
     await withStaleWorker(client, job, async () => {
       await saveManifest(readSample(SAMPLE, NEW_STORE))

@@ -1,7 +1,9 @@
+import assert from 'node:assert/strict'
 import http from 'node:http'
 import { Duplex } from 'node:stream'
 import { request, type Ask } from '../../support/harness.ts'
 import type { Guest } from './guest.ts'
+import { eventually } from './waiting.ts'
 
 export interface Reply {
   /**
@@ -25,7 +27,7 @@ export interface Write {
   readonly workMs?: number | 'held'
 }
 
-/** An HTTP client on the node, so it reaches the addresses of Pods and Services. It never retries. */
+/** An HTTP client on the node, so it reaches the addresses of Pods and Services. Only `writeOnceAvailable` retries. */
 export class Client {
   readonly #agent: TunnelAgent
 
@@ -50,6 +52,16 @@ export class Client {
     const body = JSON.stringify({ owner, id, workMs })
     const headers = name === undefined ? {} : { 'Fencing-Token-Scope': name }
     return this.send({ method: 'PUT', path: `/jobs/${job}/state`, token, headers, body })
+  }
+
+  /** Repeats the write while it gets a 503, as it can when a fence begins. */
+  async writeOnceAvailable(write: Write): Promise<Reply> {
+    let reply: Reply | undefined
+    await eventually(async () => {
+      reply = await this.write(write)
+      return !reply.outcome.startsWith('503')
+    }, 'the fence is available')
+    return reply ?? assert.fail()
   }
 
   close(): void {

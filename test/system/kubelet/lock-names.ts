@@ -8,7 +8,7 @@ import { newJob, type Workload } from './workload.ts'
 
 const OBSERVE = 'fencing-proxy.io/observe'
 
-/** Follows the Kubernetes guide from observing to enforcing. The guide shows the output that this case prints. */
+/** Follows the Kubernetes guide from observing to enforcing. Nobody runs `store init`, as with GitOps. */
 export function testLockNames(cluster: () => Promise<Cluster>): void {
   const observing = async (t: Lifetime) =>
     deployWithPostgres(t, await cluster(), {
@@ -16,6 +16,7 @@ export function testLockNames(cluster: () => Promise<Cluster>): void {
       // The other cases have used the sample's store.
       'store-name: jobs-api': 'store-name: jobs-by-name',
       'fencing-proxy.io/scope: /jobs/{job:int}/**': `fencing-proxy.io/declare: maintenance, backup-{repo}
+        fencing-proxy.io/store-create-until: '${new Date(Date.now() + 3_600_000).toISOString()}'
         ${OBSERVE}: 'true'`,
     })
 
@@ -24,7 +25,7 @@ export function testLockNames(cluster: () => Promise<Cluster>): void {
     const client = await workload.client()
     const job = newJob()
     const write = async (token: number, name: string) =>
-      (await client.write({ job, token, name })).outcome
+      (await client.writeOnceAvailable({ job, token, name })).outcome
     const status = async () => {
       const command = [
         'deployment/jobs-api',

@@ -12,6 +12,7 @@ import { describe } from 'node:test'
 import { testChangeOfStore } from './change-store.ts'
 import { startCluster } from './cluster.ts'
 import { testCompose } from './compose.ts'
+import { testFirstStart } from './first-start.ts'
 import { testInjector } from './injector.ts'
 import { testLockNames } from './lock-names.ts'
 import { testPostgres } from './postgres.ts'
@@ -21,6 +22,7 @@ import { testUpgrade } from './upgrade.ts'
 
 describe('Kubernetes', () => {
   const cluster = shared(startCluster)
+  describe('the first start', () => testFirstStart(cluster))
   describe('the injector’s chart', () => testInjector(cluster))
   describe('the SQLite sample', () => testSqlite(cluster))
   describe('the PostgreSQL sample', () => testPostgres(cluster))

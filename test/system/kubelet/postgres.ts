@@ -131,12 +131,25 @@ async function findLeader(workload: Workload, pods: readonly Pod[]): Promise<Pod
   return leader ?? assert.fail()
 }
 
-function deploySample(t: Lifetime, cluster: Cluster): Promise<Workload> {
+async function deploySample(t: Lifetime, cluster: Cluster): Promise<Workload> {
   const store = 'fencing-proxy.io/store: postgres'
-  return deployWithPostgres(t, cluster, {
+  const workload = await deployWithPostgres(t, cluster, {
     'replicas: 3': `replicas: ${REPLICAS}`,
     [store]: `${store}\n        fencing-proxy.io/leases: 'true'`,
   })
+  await workload.createStore()
+  // A replica that has started without a store waits before its first write.
+  for (const pod of await workload.rollOut(REPLICAS)) {
+    const [client, job] = [workload.podClient(pod, PORT), newJob()]
+    const request = acquireRequest(job)
+    await eventually(async () => {
+      const reply = await client.send(request)
+      if (reply.outcome.startsWith('503')) return false
+      await client.writeOnceAvailable({ job, token: readLease(reply).token })
+      return true
+    }, 'a lease is granted')
+  }
+  return workload
 }
 
 /** Deploys the PostgreSQL sample, with these changes of its text. */

@@ -18,6 +18,8 @@ const MANIFEST = sampleText('annotated-deployment.yaml', {
   'replicas: 3': 'replicas: 1',
   // The other cases have used the name `jobs-api`.
   'store-name: jobs-api': 'store-name: jobs-upgraded',
+  // The last release demands this with a shared store.
+  'store: postgres': 'store: postgres\n        fencing-proxy.io/settle: 5s',
 })
 
 export function testUpgrade(cluster: () => Promise<Cluster>): void {
@@ -39,9 +41,10 @@ export function testUpgrade(cluster: () => Promise<Cluster>): void {
       const secret = `--from-literal=uri=${DATABASE.uri}`
       await workload.kubectl('create', 'secret', 'generic', 'jobs-db-app', secret)
       const fenced = await inject(await releasedCli(), MANIFEST)
+      await workload.createStore()
       await workload.rollOut(1)
       const [client, job] = [await workload.client(), newJob()]
-      assert.equal((await client.write({ job, token: 42 })).outcome, '200 accepted')
+      assert.equal((await client.writeOnceAvailable({ job, token: 42 })).outcome, '200 accepted')
       await assert.doesNotReject(check())
 
       await withStaleWorker(client, job, async () => {

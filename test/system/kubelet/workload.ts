@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { randomInt } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import type { IPod } from 'kubernetes-models/v1/Pod'
+import { captures, read } from '../../support/docs/pages.ts'
 import { at, readObjects } from '../../support/kubernetes/objects.ts'
 import type { Lifetime } from '../../support/harness.ts'
 import { Client } from './client.ts'
@@ -130,6 +131,21 @@ export class Workload {
 
   kubectl(...args: string[]): Promise<string> {
     return this.cluster.kubectl('--namespace', this.namespace, ...args)
+  }
+
+  /** Runs lines of the manual, with kubectl in this namespace. */
+  shell(lines: string): Promise<string> {
+    const kubectl = `kubectl() { command kubectl --namespace ${this.namespace} "$@"; }`
+    // Ends a loop that waits in vain, and leaves the emulator more time.
+    const sleep = 'sleep() { [ $((naps += 1)) -lt 200 ] || exit 1; command sleep 3; }'
+    return this.cluster.shell(['naps=0', kubectl, sleep, lines].join('\n'))
+  }
+
+  /** Runs the quick start's `store init`, with the loop before it. */
+  async createStore(): Promise<void> {
+    const guide = read('docs/deploy/kubernetes.md')
+    const [lines = assert.fail('no store init')] = captures(guide, /^(until .*\n.* store init)$/gm)
+    await this.shell(lines)
   }
 
   /**
