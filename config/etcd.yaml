@@ -34,3 +34,7 @@ store:
 
   # A replica that cannot reach the store for this long refuses writes until it can.
   sessionTtl: 5s
+
+  # "fencing-proxy store init" creates the store, once. full.yaml explains these two other ways.
+  # create: false
+  # createUntil: 2027-01-31T18:00:00Z

@@ -37,3 +37,7 @@ store:
 
   # Accepts a server that reports fsync = off. Only for services that are durable by other means.
   assumeDurable: false
+
+  # "fencing-proxy store init" creates the store, once. full.yaml explains these two other ways.
+  # create: false
+  # createUntil: 2027-01-31T18:00:00Z

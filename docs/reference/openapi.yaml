@@ -1091,6 +1091,9 @@ components:
         reason:
           type: string
           description: Why the store cannot be reached.
+        waitsForStore:
+          type: boolean
+          description: 'Only in `/healthz`: the proxy has found no store, and has admitted nothing since its start.'
     Settings:
       type: object
       required:
@@ -1440,7 +1443,7 @@ components:
         - const: warning
         - const: note
     TroubleCode:
-      description: '- `stop`: the proxy is stopping. - `start`: the proxy has started, and the store has not responded yet. - `handover`: the proxy has started while its predecessor still has the SQLite store open. - `slow`: a commit or a query is slow. - `silent`: a commit has had no response for ten seconds. - `marks_lost`: a shared store has lost marks, and refuses commits. - `error`: anything else. The text contains the original error message.'
+      description: '- `stop`: the proxy is stopping. - `start`: the proxy has started, and the store has not responded yet. - `handover`: the proxy has started while its predecessor still has the SQLite store open. - `slow`: a commit or a query is slow. - `silent`: a commit has had no response for ten seconds. - `marks_lost`: a shared store has lost marks, and refuses commits. - `no_store`: there is no store, or only a copy of one. - `error`: anything else. The text contains the original error message.'
       anyOf:
         - const: stop
         - const: start
@@ -1448,6 +1451,7 @@ components:
         - const: slow
         - const: silent
         - const: marks_lost
+        - const: no_store
         - const: error
     StoreFailing:
       description: The proxy refuses some requests, because its store fails or it is stopping. A start, a stop and a short delay are warnings.

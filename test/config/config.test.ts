@@ -586,12 +586,14 @@ describe('a store that replicas share', () => {
     assert.deepEqual(configOf(load(POSTGRES)).store, {
       type: 'postgres',
       schema: 'fencing',
+      create: false,
       sessionTtlMs: 5_000,
     })
     assert.deepEqual(configOf(load(ETCD)).store, {
       type: 'etcd',
       endpoints: ['https://a:1'],
       prefix: '/fencing/',
+      create: false,
       sessionTtlMs: 5_000,
     })
     assert.equal(configOf(load(ETCD)).data, 'data')
@@ -615,6 +617,7 @@ describe('a store that replicas share', () => {
         passwordFile: '/p',
         schema: 's',
         tls: { serverName: 'db' },
+        create: false,
         sessionTtlMs: 7_000,
       },
     )
