@@ -627,7 +627,13 @@ describe('a store that replicas share', () => {
         FENCING_PROXY_STORE_ENDPOINTS: 'http://a:1, http://b:1',
         FENCING_PROXY_STORE_PREFIX: '/p/',
       }),
-      { type: 'etcd', endpoints: ['http://a:1', 'http://b:1'], prefix: '/p/', sessionTtlMs: 7_000 },
+      {
+        type: 'etcd',
+        endpoints: ['http://a:1', 'http://b:1'],
+        prefix: '/p/',
+        create: false,
+        sessionTtlMs: 7_000,
+      },
     )
   })
 

@@ -60,6 +60,7 @@ async function start(overrides: object = {}) {
     clients: { of: () => ({}) },
     renames: { holdsAny: () => false },
     settleTime: { covers: () => true },
+    lacksStore: () => false,
     isDisputed: () => false,
     isUnfencedElsewhere: () => false,
     transferHoldOf: () => undefined,

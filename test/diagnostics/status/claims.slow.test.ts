@@ -101,16 +101,13 @@ describe('the headline', () => {
     assert.match(await statusOf(it), /^Writes pass, but 1 was refused\. /)
   })
 
-  test('stays calm with a new store, a held lease and a look-up that finds no holder', async (t) => {
+  test('stays calm with a held lease and a look-up that finds no holder', async (t) => {
     const it = await stage(t, { leases: {} })
     const lookUp = await request(it.port, { path: '/_fencing/leases?scope=/jobs/17' })
     assert.equal(lookUp.status, 404)
     await it.send(WRITE, (await leased(it.port, { scope: '/jobs/17' })).token)
     await acquire(it.port, { scope: '/jobs/17' })
-    assert.match(
-      await statusOf(it),
-      /^All is well.*\n1 replica answered\. It created a new store at 09:14 UTC, /,
-    )
+    assert.match(await statusOf(it), /^All is well/)
     const refused = it.log.filter(({ event }) => event === 'lease_refused')
     assert.deepEqual(
       refused.map(({ result }) => result),
@@ -244,7 +241,8 @@ test('with leases and a new store, status does not say that stale tokens can pas
   const it = await stage(t, { leases: {} })
   const { token } = await leased(it.port, { scope: '/jobs/17' })
   await it.send(WRITE, token)
-  await it.restart({ leases: {}, store: { type: 'sqlite', path: path.join(it.data, 'new.db') } })
+  const store = { path: path.join(it.data, 'new.db'), create: 'always' }
+  await it.restart({ leases: {}, store })
   await until(async () => (await it.overview()).findings[0]?.kind === 'marks_lost')
   const { text } = await it.run('status')
   assert.match(text, /^The store has lost marks\. .* refuses their tokens/)

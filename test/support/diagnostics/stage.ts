@@ -63,7 +63,7 @@ export async function stage(
   const start = async (changes: object, given: Flags) => {
     const write = (line: string) => void log.push(JSON.parse(line) as Record<string, unknown>)
     const config = configure(changes, given)
-    if (!('store' in changes)) createMissingStore(config.store)
+    if (config.store.create === false) createMissingStore(config.store)
     const started = await serve(
       config,
       {

@@ -121,7 +121,10 @@ async function demoWith(t: TestContext, cli: string): Promise<string> {
   }
   await mkdir(path.join(folder, 'dist'))
   await writeFile(path.join(folder, 'package.json'), '{ "type": "module" }')
-  await writeFile(path.join(folder, 'dist/cli.js'), cli)
+  await writeFile(
+    path.join(folder, 'dist/cli.js'),
+    `if (process.argv[2] === 'store') process.exit(0)\n${cli}`,
+  )
   return path.join(folder, 'build/test/tools/demo/demo.js')
 }
 

@@ -1,4 +1,4 @@
-import { spawn, type ChildProcess } from 'node:child_process'
+import { spawn, spawnSync, type ChildProcess } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -7,7 +7,6 @@ import { fileURLToPath } from 'node:url'
 import { holdsWithin, type Condition } from '../../support/poll.ts'
 import { isStopped } from '../../support/stopped.ts'
 import type { TimedEvent, DemoEvent, WorkerName } from './events.ts'
-import { createMissingStore } from '../../support/new-store.ts'
 
 /** Something else happened than the demo claims. */
 export class Disproved extends Error {
@@ -24,6 +23,7 @@ export async function until(condition: Condition, what: string): Promise<void> {
 }
 
 const WAIT_MS = 8_000
+const CLI = '../../../../dist/cli.js'
 
 const children = new Set<ChildProcess>()
 let folder: string | undefined
@@ -116,11 +116,13 @@ export async function startSidecar(
 ): Promise<Sidecar> {
   folder ??= mkdtempSync(join(tmpdir(), 'fencing-proxy-demo-'))
   const data = mkdtempSync(join(folder, 'data-'))
-  createMissingStore({ path: join(data, 'fence.db') })
+  const init = [fileURLToPath(new URL(CLI, import.meta.url)), 'store', 'init', '--data', data]
+  const { status, stderr } = spawnSync(process.execPath, init, { env: {}, encoding: 'utf8' })
+  claim(status === 0, `the store was not created: ${stderr}`)
   const log: LogLine[] = []
   const args = ['serve', '--upstream', upstream, '--scope', '/jobs/{job:int}/**']
   const places = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--data', data]
-  const child = run('../../../../dist/cli.js', [...args, ...places], (text) => {
+  const child = run(CLI, [...args, ...places], (text) => {
     const line = JSON.parse(text) as LogLine
     log.push(line)
     onLog(line)
