@@ -135,8 +135,12 @@ test('the commands in the log and in the errors of a start work as printed, in a
   await writeFile(store, '')
   const failed = await runProgram(t, upstream.url, circumstances)
   assert.equal((await failed.ended).code, 1)
-  const restored = await follow(failed.stderr, /fencing-proxy restore .*FILE/, /FILE$/, 'copy.db')
-  await follow(restored, /fencing-proxy store resume .*N$/m, /N$/, '1')
+  await follow(
+    failed.stderr,
+    /fencing-proxy restore .*N$/m,
+    /FILE --generation N$/,
+    'copy.db --generation 1',
+  )
 
   const last = await startProgram(t, upstream.url, circumstances)
   assert.equal((await write(last.port, 41)).status, 409)

@@ -65,5 +65,9 @@ test('reset and restore say to keep a running proxy stopped', async (t) => {
   const reset = ['reset', '/jobs/17', '40']
   assertInOrder((await site.run(reset)).stderr, KEEP_STOPPED, '--yes')
   assertInOrder((await site.run([...reset, '--yes'])).stderr, 'is in use', KEEP_STOPPED)
-  assertInOrder((await site.run(['restore', backup, '--current'])).stderr, 'is running', KEEP_STOPPED)
+  assertInOrder(
+    (await site.run(['restore', backup, '--current'])).stderr,
+    'is running',
+    KEEP_STOPPED,
+  )
 })

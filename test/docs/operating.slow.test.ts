@@ -143,7 +143,7 @@ test('a failed backup from a container keeps the earlier copy', async (t) => {
   await assert.rejects(backUpAt('2027-01-04 09:00:01'))
 
   await rm(path.join(folder, 'data/fence.db'))
-  await run(`fencing-proxy restore ${copy} --config fencing.yaml`)
+  await run(`fencing-proxy restore ${copy} --current --config fencing.yaml`)
   const { port } = await start()
   assert.equal((await request(port, { method: 'PUT', path: '/jobs/17', token: 41 })).status, 409)
 })
@@ -155,7 +155,7 @@ test('the rescue of a deleted store', async (t) => {
   const [backup = '', restore = ''] = steps
   await run(backup)
   await stop(proxy)
-  assert.match(await run(restore), /LOST/)
+  await run(restore)
   const { port } = await start()
   const write = (token: number) => request(port, { method: 'PUT', path: '/jobs/17/state', token })
   assert.deepEqual([(await write(41)).status, (await write(42)).status], [409, 200])
@@ -165,13 +165,9 @@ test('a move of the store', async (t) => {
   const { proxy, start, run } = await installed(t)
   await stop(proxy)
   const move = section(BACKUP, 'Copying or moving the store').replaceAll('/mnt/new', 'new')
-  const [variable = ''] = captures(move, /^3\. .*`(\w+)=false`/gm)
-  const startMoved = () => start('new/data', { [variable]: 'false' })
-  // As if the copy had failed, or the new disk were not mounted.
-  await assert.rejects(startMoved(), /there is no store/)
   await assertTranscript(move, async (command) => {
     if (command.includes(' scopes ')) {
-      const { port } = await startMoved()
+      const { port } = await start('new/data')
       assert.equal(
         (await request(port, { method: 'PUT', path: '/jobs/17', token: 41 })).status,
         409,
@@ -179,8 +175,9 @@ test('a move of the store', async (t) => {
     }
     return run(command)
   })
-  const forgetful = `fencing-proxy serve --upstream http://127.0.0.1:1 --scope '/**' --listen 127.0.0.1:0 --admin 127.0.0.1:0`
-  await assert.rejects(run(forgetful), { code: 1, stdout: /data is a file, not a folder/ })
+  await assert.rejects(run('fencing-proxy reset /jobs/17 40 --yes --config fencing.yaml'), {
+    stdout: /there is no store/,
+  })
 })
 
 test('a reset', async (t) => {

@@ -39,9 +39,9 @@ async function staleWritesDuring({ port }: Started, recover: () => Promise<unkno
   let isRecovering = true
   const trying = async () => {
     while (isRecovering) {
- statuses.add((await write(port, 41)).status)
- await sleep(25)
-}
+      statuses.add((await write(port, 41)).status)
+      await sleep(25)
+    }
   }
   await Promise.all([trying(), recover().finally(() => (isRecovering = false))])
   await until(async () => statuses.add((await write(port, 41)).status).size > 1)

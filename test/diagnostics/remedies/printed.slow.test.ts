@@ -155,7 +155,7 @@ staging('a deleted store file: backup and restore', RESTORED, async (t, terminal
   const status = await proxy.status('store_warning')
   assert.match(
     status,
-    /overwritten in place, .* lock old owners out .* no new generation\.\n.*has succeeded, stop/,
+    /overwritten in place, .* --generation N in place of --current\..*\n.*has succeeded, stop/,
   )
   await terminal.type(printed(status, 'backup'))
   await proxy.restart(() => terminal.type(printed(status, 'restore')))

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { copyFile, rename, rm, truncate, utimes, writeFile } from 'node:fs/promises'
 import { test, type TestContext } from 'node:test'
+import { restore } from '../../../src/stores/sqlite/restore.ts'
 import { leased, release } from '../../support/lease/asks.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
 import { requestSocket } from '../../support/admin/ask.ts'
@@ -25,6 +26,10 @@ async function backUp(t: TestContext, it: Stage): Promise<string> {
   const file = `${await temporaryFolder(t)}/backup.db`
   assert.equal((await it.run(`backup ${file}`)).code, 0)
   return file
+}
+
+async function restoreTo({ data }: Stage, backup: string): Promise<void> {
+  await restore(backup, `${data}/fence.db`, 'current', 0, () => undefined)
 }
 
 const CHANGES: Readonly<Record<string, (store: string, old: string) => Promise<unknown>>> = {
@@ -75,7 +80,7 @@ test('after the data directory is deleted, a backup still has every mark', async
   await until(() => existsSync(`${it.data}/admin.sock`))
   assert.equal((await it.run('status')).code, 1)
   const backup = await backUp(t, it)
-  await it.restart({}, {}, () => copyFile(backup, `${it.data}/fence.db`))
+  await it.restart({}, {}, () => restoreTo(it, backup))
   await expectConditions(it)
   assert.equal((await it.send('PUT /jobs/17/state', 41)).status, 409)
 })
@@ -141,6 +146,6 @@ test('with leases, a store with another sealing key ends the finding', async (t)
   await expectConditions(it, LOST)
   await it.restart()
   await expectConditions(it, LOST)
-  await it.restart(undefined, {}, () => copyFile(backup, `${it.data}/fence.db`))
+  await it.restart(undefined, {}, () => restoreTo(it, backup))
   await expectConditions(it)
 })

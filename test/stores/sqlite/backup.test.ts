@@ -55,7 +55,8 @@ describe('a backup of an SQLite store in use', () => {
     assert.equal(statSync(path).mode & 0o777, 0o600)
     await store.close(true)
 
-    const copy = await open(path, { create: false })
+    await assert.rejects(open(path), /is a backup/)
+    const copy = await open(path, { opener: 'recovery' })
     for (const [scope, mark] of responded) {
       const row = await copy.store.read(scope)
       assert.ok(row !== undefined && row.mark >= mark, scope)

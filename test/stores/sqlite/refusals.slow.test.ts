@@ -211,12 +211,12 @@ describe('an SQLite store does not open, and says why', () => {
   })
 
   test('an SQLite store does not open if its schema version is newer or invalid', async () => {
-    for (const schema of [8, 0]) {
+    for (const schema of [12, 0]) {
       const path = newPath()
       await makeStore(path)
       withDatabase(path, (db) => db.pragma(`user_version = ${schema}`))
       await refuses(path, [
-        new RegExp(`has schema ${schema}, and this program knows schema 7`),
+        new RegExp(`has schema ${schema}, and this program knows schema 11`),
         /run the version of fencing-proxy/,
       ])
     }
@@ -261,15 +261,10 @@ describe('an SQLite store that was killed', () => {
     await store.close(true)
   })
 
-  test('a killed SQLite store opens without its -wal after the override that the error suggests', async () => {
+  test('a killed SQLite store opens without its -wal after the override of the manual', async () => {
     const path = newPath()
     await makeKilledStore(path)
     rmSync(`${path}-wal`)
-    const error: unknown = await open(path).catch((reason: unknown) => reason)
-    const text = printedText(error)
-    assert.match(text, /restore FILE.*discards all marks of the -wal.*echo complete.*store resume/)
-    const remedy = /echo complete > (\S+)/.exec(text)
-    assert.equal(remedy?.[1], `${path}-wal`)
     writeFileSync(`${path}-wal`, 'complete\n')
     const store = await open(path)
     assert.deepEqual(await store.store.list('', undefined, 5), [])

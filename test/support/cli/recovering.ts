@@ -111,7 +111,9 @@ export async function operate(t: TestContext, options: Options = {}) {
   /** Whether a proxy would not open the SQLite store as it is now. */
   async function isRefused(): Promise<boolean> {
     if (JSON.stringify(settings.store).includes('"type"')) return false
-    const opened = await SqliteStore.open({ path: store, create: false }, QUIET).catch(() => undefined)
+    const opened = await SqliteStore.open({ path: store, create: false }, QUIET).catch(
+      () => undefined,
+    )
     await opened?.close()
     return opened === undefined
   }

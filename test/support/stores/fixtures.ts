@@ -27,7 +27,7 @@ export interface Expected {
   readonly writes?: number
 }
 
-export function fixturesOf(kind: 'sqlite' | 'postgres' | 'etcd'): string[] {
+export function fixturesOf(kind: 'sqlite' | 'copies' | 'postgres' | 'etcd'): string[] {
   return readdirSync(path.join(FIXTURES, kind)).map((name) => `${kind}/${name}`)
 }
 

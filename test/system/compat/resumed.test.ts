@@ -1,5 +1,6 @@
 /** After a rollback, the last release honours a SQLite store that this build has resumed. */
 import assert from 'node:assert/strict'
+import { copyFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { leased } from '../../support/lease/asks.ts'
@@ -32,5 +33,23 @@ test(
 
     await site.interruptResume()
     assert.deepEqual(await resultsOf(await site.start({}, cli), '1.2', 20), ['unavailable'])
+  },
+)
+
+test(
+  'the last release refuses a backup of this build, and opens it once this build has restored it',
+  { skip: lackingHistory() },
+  async (t) => {
+    const [site, cli] = [await siteOf(t), await releasedCli()]
+    const [store, backup] = [join(site.folder, 'fence.db'), join(site.folder, 'backup.db')]
+    const proxy = await site.start()
+    await resultsOf(proxy, '42', 17)
+    await site.succeed(['backup', backup])
+    await stop(proxy)
+    assert.match((await site.run(['restore', backup], cli)).stderr, /does not know/)
+    copyFileSync(backup, store)
+    assert.match((await site.run(RESUME, cli)).stderr, /has schema 8/)
+    await site.succeed(['restore', backup, '--current'])
+    assert.deepEqual(await resultsOf(await site.start({}, cli), '41', 17), ['stale'])
   },
 )

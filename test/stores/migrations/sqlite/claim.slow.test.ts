@@ -87,7 +87,7 @@ test("the stores in a claim's root and folder are merged, for commands too", asy
   assert.match(command(['scopes', '--data', folder]), /\/once\/1 +5/)
   command(['backup', join(folder, 'backup.db'), '--data', folder])
   await stop(proxy)
-  command(['restore', join(folder, 'backup.db'), '--data', folder])
+  command(['restore', join(folder, 'backup.db'), '--current', '--data', folder])
 })
 
 for (const inRoot of [IN_ROOT, 'sqlite/6-70fe8ff']) {

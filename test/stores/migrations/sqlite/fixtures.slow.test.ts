@@ -5,6 +5,7 @@ import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import type { Overview } from '../../../../src/diagnostics/views.ts'
+import { peekFormat } from '../../../../src/stores/sqlite/format.ts'
 import { SqliteStore } from '../../../../src/stores/sqlite/sqlite.ts'
 import { getJson } from '../../../support/admin/ask.ts'
 import { CLI } from '../../../support/built.ts'
@@ -23,7 +24,10 @@ function restore(backup: string, folder: string): void {
     FENCING_PROXY_UPSTREAM_URL: 'http://127.0.0.1:9000',
     FENCING_PROXY_SCOPE: '/a',
   }
-  execFileSync(process.execPath, [CLI, 'restore', backup, '--current', '--data', folder], { stdio: 'pipe', env })
+  execFileSync(process.execPath, [CLI, 'restore', backup, '--current', '--data', folder], {
+    stdio: 'pipe',
+    env,
+  })
 }
 
 test('a restore over a merged store ends the lease whose key was imported', async (t) => {
@@ -36,6 +40,19 @@ test('a restore over a merged store ends the lease whose key was imported', asyn
   assert.equal((await renew(port, lease)).status, 410)
   assert.equal((await write(port, token)).status, 403)
 })
+
+for (const fixture of fixturesOf('copies')) {
+  test(`the copy ${fixture} is no store until it is restored, and then refuses its stale tokens`, async (t) => {
+    const site = await siteOf(t)
+    unpack(fixture, site.folder)
+    const path = join(site.folder, 'fence.db')
+    await assert.rejects(SqliteStore.open({ path, create: false }, QUIET), /is not used as a store/)
+    restore(path, site.folder)
+    const isPruned = expectedOf(fixture).pruned !== undefined
+    assert.deepEqual(peekFormat(path), { isPruned, copy: undefined })
+    await assertRefusesStale(site, fixture)
+  })
+}
 
 for (const fixture of fixturesOf('sqlite')) {
   const has = (file: string) => existsSync(join(FIXTURES, fixture, `${file}.gz`))

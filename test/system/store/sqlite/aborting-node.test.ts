@@ -76,13 +76,19 @@ describe('on a Node that aborts when it frees an object of SQLite', { skip }, ()
     // Each search prepares a statement.
     for (let i = 0; i < 600; i++)
       assert.equal((await request(proxy.adminPort, { path: '/history?limit=5' })).status, 200)
-    const command = (name: string) => {
-      const { status, stderr } = run(CLI, name, join(folder, 'backup.db'), '--config', proxy.file)
+    const command = (...args: string[]) => {
+      const { status, stderr } = run(
+        CLI,
+        ...args,
+        join(folder, 'backup.db'),
+        '--config',
+        proxy.file,
+      )
       assert.equal(status, 0, stderr)
     }
     command('backup')
     proxy.child.kill('SIGTERM')
     assert.deepEqual(await proxy.ended, { code: 0, signal: null })
-    command('restore')
+    command('restore', '--current')
   })
 })

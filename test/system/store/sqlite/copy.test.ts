@@ -44,12 +44,10 @@ async function assertStartRefused(t: TestContext, url: string, folder: string): 
   assert.deepEqual(filesIn(folder), before)
 }
 
-/** Each returns a folder with the `-wal` of the mark 41, and with the main file and a backup of the mark 42. */
+/** Each returns a folder with the `-wal` of the mark 41, and with the main file of the mark 42. */
 const MISMATCHES: Readonly<Record<string, (t: TestContext) => Promise<string>>> = {
   async 'this build'(t) {
-    const { from, to, copy, stop } = await copyWhileRunning(t)
-    const args = [CLI, 'backup', join(to, 'backup.db'), '--data', from]
-    execFileSync(process.execPath, args, { stdio: 'pipe' })
+    const { to, copy, stop } = await copyWhileRunning(t)
     await stop()
     copy()
     return to
@@ -75,8 +73,8 @@ for (const [build, mismatch] of Object.entries(MISMATCHES)) {
     assert.equal((await write(port, 41)).status, 409)
   })
 
-  // That build has no backups.
-  if (build === '05c7c57') continue
+  // 05c7c57 has no backups, and those of this build have a marker.
+  if (build !== '85e58d5') continue
   test(`a backup of ${build} that was copied over fence.db is refused`, async (t) => {
     const [{ url }, folder] = [await startUpstream(t), await mismatch(t)]
     execFileSync('cp', [join(folder, 'backup.db'), join(folder, 'fence.db')])

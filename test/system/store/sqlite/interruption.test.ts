@@ -61,7 +61,8 @@ async function start(volume: string, check: (store: Store) => Promise<void>) {
   const copy = `${volume}-started`
   rmSync(copy, { recursive: true, force: true })
   cpSync(volume, copy, { recursive: true, verbatimSymlinks: true })
-  const open = () => SqliteStore.open({ path: path.join(copy, STORE), create: false, opener: 'proxy' }, QUIET)
+  const open = () =>
+    SqliteStore.open({ path: path.join(copy, STORE), create: false, opener: 'proxy' }, QUIET)
   const store = await onVolume(copy, open).catch((error: unknown) => error)
   if (store instanceof StoreError) return printedText(store)
   assert.ok(store instanceof SqliteStore)
