@@ -3,9 +3,11 @@ import type { Explanation } from '../../base/explanation.ts'
 import { DATA, type Config } from '../../config/config.ts'
 import { nameOfStore } from '../../config/store.ts'
 import { INSTALLED_DATA } from '../../config/volume.ts'
-import { StoreError } from '../../core/store/store.ts'
+import { isMarker } from '../../core/store/metadata.ts'
+import { StoreError, type Inspection, type SharedStore } from '../../core/store/store.ts'
 import { findOtherStores } from '../../server/unused-store.ts'
-import { retry } from '../../stores/command-session.ts'
+import { FINISH_MIGRATION, retry } from '../../stores/command-session.ts'
+import { LOCK_OUT_AT_REPLICAS } from '../../stores/lock-out.ts'
 import { openShared, type SharedStoreConfig } from '../../stores/open.ts'
 import { initializeFile } from '../../stores/sqlite/initialize.ts'
 import { CommandError } from '../admin-client.ts'
@@ -61,13 +63,53 @@ async function initializeShared(
 ): Promise<void> {
   const store = await openShared(config, warningsTo(warn))
   try {
-    // Only the inspection is repeated. A repeated creation would find its own store, and refuse.
-    await retry(() => store.inspect())
-    if (!(await store.initialize()))
-      throw refusal(`there is already a store ${nameOfStore(config)}`)
+    const name = nameOfStore(config)
+    const found = await retry(() => store.inspect())
+    if (!found.isNew) throw existingStore(name, found)
+    if (await create(store, name, warn)) return
+    throw existingStore(name, await retry(() => store.inspect()))
   } finally {
     await store.close()
   }
+}
+
+/** Creates a store that was new a moment ago. Returns false if another process was first. */
+async function create(store: SharedStore, name: string, warn: (message: string) => void) {
+  let attempts = 0
+  try {
+    return await retry(async () => {
+      attempts++
+      if (await store.initialize()) return true
+      if (attempts === 1) return false
+      // An earlier attempt has failed, and may have created the store.
+      const { isNew, isHalted, sessions } = await store.inspect()
+      if (isNew || isHalted || sessions.some(isMarker)) throw new CommandError(unknownOutcome(name))
+      warn(
+        'a response of the store was lost, so another process may have been the one to create it',
+      )
+      return true
+    })
+  } catch (error) {
+    if (!(error instanceof StoreError)) throw error
+    throw new CommandError({ ...unknownOutcome(name), notes: [`Cause: ${error.message}`] })
+  }
+}
+
+function unknownOutcome(name: string): Explanation {
+  return {
+    fact: `it is unknown whether the store ${name} was created`,
+    steps: [{ text: 'Repeat this command. It creates the store, or says what is there.' }],
+  }
+}
+
+function existingStore(name: string, { isHalted, sessions }: Inspection): CommandError {
+  if (isHalted) {
+    const fact = `the store ${name} has lost marks, or its resume has not finished. Nothing was changed`
+    return new CommandError({ fact, steps: LOCK_OUT_AT_REPLICAS })
+  }
+  if (!sessions.some(isMarker)) return refusal(`there is already a store ${name}`)
+  const fact = `${FINISH_MIGRATION.fact}. Nothing was changed`
+  return new CommandError({ ...FINISH_MIGRATION, fact })
 }
 
 function refusal(fact: string): CommandError {

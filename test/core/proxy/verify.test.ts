@@ -93,3 +93,8 @@ test('a replica without a session does not call a token unissued, because its ke
   assert.equal(await verify({ b: a }, { mayContinue: () => false }), 'b unavailable')
   assert.equal(await verify({ b: a }, { mayContinue: () => true }), 'b unissued')
 })
+
+test('a bare number is unissued even without a session, because that takes no key', async () => {
+  const { verify } = await start()
+  assert.equal(await verify({ a: '1' }, { mayContinue: () => false }), 'a unissued')
+})

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Commit, Committed, RefusedCommit } from '../../../src/core/store/store.ts'
+import { creationContract } from '../../support/stores/creation.ts'
 import { MemoryStore } from '../../support/stores/memory.ts'
 import { storeContract } from '../../support/stores/contract.ts'
 import { holdsInRaces } from '../../support/stores/race.ts'
@@ -52,3 +53,5 @@ describe('the race of sessions finds a store', () => {
     /the mark before/,
   )
 })
+
+creationContract(() => MemoryStore.uninitialized())

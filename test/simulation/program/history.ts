@@ -9,6 +9,7 @@ import { checkPromptness, checkRecovery, documentedWaitMs } from './progress.ts'
 import { playPruning } from './pruning.ts'
 import { resetWrongToken, resumeLostStore } from './recovery.ts'
 import { createRandom } from '../../support/simulation/seeds.ts'
+import { MemoryStore } from '../../support/stores/memory.ts'
 import { Simulation, type Options } from './simulation.ts'
 import { checkSlowStop } from './slow-stop.ts'
 import { repeatOldTokens } from './stale-worker.ts'
@@ -114,7 +115,19 @@ async function start(simulation: Simulation): Promise<void> {
   }
   if (simulation.uses('drift')) drawClockRates(simulation)
   simulation.api.listen()
+  const isNew = simulation.has('shared') && simulation.has('resume')
+  if (isNew) cluster.store = MemoryStore.uninitialized()
   for (const slot of cluster.slots) await cluster.start(slot)
+  if (isNew) await initializeBesideReplicas(simulation)
+}
+
+/** The replicas wait for `store init`. Afterwards, they hold writes as after a crash. */
+async function initializeBesideReplicas(simulation: Simulation): Promise<void> {
+  const { machine, cluster, trace } = simulation
+  await simulation.sleepUpTo(10_000)
+  trace.note(FAULT, 'store init')
+  trace.check(1, await cluster.store.initialize(), 'a waiting replica has created the store')
+  await machine.sleep(documentedWaitMs(simulation))
 }
 
 async function play(simulation: Simulation): Promise<void> {

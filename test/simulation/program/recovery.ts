@@ -69,9 +69,16 @@ export async function resumeLostStore(simulation: Simulation): Promise<void> {
   for (const slot of ended) await end(simulation, slot, random.pick(['kill', 'stop']))
   trace.note(FAULT, 'the store loses its data')
   const done = checker.revoking()
-  cluster.store = new MemoryStore()
+  // The store of a single proxy stands for a file, which the resume creates.
+  cluster.store = simulation.has('shared') ? MemoryStore.uninitialized() : new MemoryStore()
   await machine.sleep(disk === undefined ? fixed.sessionTtlMs : 100)
   if (simulation.has('shared') && random.chance(0.7)) await loseAgain(simulation, backup)
+  // A supervisor starts replicas again. They cannot tell a backup from the right store, but they wait for a new one.
+  const { isNew, isHalted } = await cluster.store.inspect()
+  const waiting = isNew || isHalted ? ended.splice(0, random.pick([0, 1, 3])) : []
+  for (const slot of waiting) await cluster.start(slot)
+  if (waiting.length > 0) await simulation.sleepUpTo(5_000)
+  if (isHalted) trace.check(1, !(await cluster.store.initialize()), 'store init has ended a halt')
 
   const generation = tokens.generation + 1n
   const floor = joinToken(generation, 0n)
@@ -98,7 +105,7 @@ async function loseAgain(simulation: Simulation, backup: MemoryStore): Promise<v
   const { machine, random, cluster, trace, fixed } = simulation
   const isRestored = random.chance(0.5)
   trace.note(FAULT, isRestored ? 'a backup is restored' : 'the store loses its data again')
-  cluster.store = isRestored ? backup : new MemoryStore()
+  cluster.store = isRestored ? backup : MemoryStore.uninitialized()
   await machine.sleep(2 * fixed.sessionTtlMs)
 }
 

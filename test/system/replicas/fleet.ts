@@ -1,6 +1,7 @@
 import type { ServerResponse } from 'node:http'
 import { after, before, describe, type TestContext } from 'node:test'
 import type { FileSettings } from '../../../src/config/config.ts'
+import { succeeds } from '../../stores/postgres/client.ts'
 import { CLI } from '../../support/built.ts'
 import { request, until, write, type Upstream, type Seen } from '../../support/harness.ts'
 import { startHoldingUpstream } from '../../support/holding.ts'
@@ -16,6 +17,8 @@ export type SharedStore = Extract<FileSettings['store'], { type: 'postgres' | 'e
 export interface Server {
   /** The settings of a store of its own. */
   store(name: string): SharedStore
+  /** Deletes the store's schema or keys. */
+  wipe(name: string): Promise<unknown>
   /** It hangs: connections stay open, and nothing gets a response. */
   pause(): Promise<void>
   resume(): void
@@ -29,7 +32,12 @@ interface Lifetime {
 
 async function postgres(t: Lifetime): Promise<Server> {
   const server = await startPostgres(t)
-  return { ...server, store: (schema) => ({ type: 'postgres', url: server.url, schema }) }
+  return {
+    ...server,
+    store: (schema) => ({ type: 'postgres', url: server.url, schema }),
+    // A commit may deadlock with the drop, which then has no effect.
+    wipe: (schema) => until(() => succeeds(server.sql(`DROP SCHEMA ${schema} CASCADE`))),
+  }
 }
 
 async function etcd(t: Lifetime): Promise<Server> {
@@ -38,6 +46,7 @@ async function etcd(t: Lifetime): Promise<Server> {
   if (member === undefined) throw new Error('unreachable')
   return {
     store: (name) => ({ type: 'etcd', endpoints: cluster.endpoints, prefix: `/${name}/` }),
+    wipe: (name) => cluster.ctl('del', '--prefix', `/${name}/`),
     pause: () => member.pause(),
     resume: () => member.resume(),
     kill: () => member.stop(),

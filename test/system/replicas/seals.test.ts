@@ -40,7 +40,8 @@ async function checkSeals(t: TestContext, store: SharedStore, empty: () => Promi
     for (const scopes of [1, 100]) {
       const paths = Array.from({ length: 100 }, (_, i) => `/jobs/${17 + (i % scopes)}/state`)
       const responses = await Promise.all(paths.map((path) => write(a.port, 1, { path })))
-      assert.equal(responses.filter(({ status }) => status === 403).length, 100)
+      const others = responses.filter(({ status }) => status !== 403).map(({ body }) => body)
+      assert.deepEqual(others, [])
     }
   })
 

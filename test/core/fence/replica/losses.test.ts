@@ -18,7 +18,7 @@ class Site {
   halts = 0
   readonly #clock = new ManualClock()
 
-  async join(): Promise<Replica> {
+  async join(mayCreate = false): Promise<Replica> {
     const link = new Proxy(this.store, {
       get: (_, key): unknown => {
         if (key === 'close') return () => Promise.resolve()
@@ -27,7 +27,8 @@ class Site {
       },
     })
     const events = { ...SILENT, halted: () => this.halts++ }
-    const replica = new Replica(link, { sessionTtlMs: TTL_MS, settleMs: 0 }, this.#clock, events)
+    const settings = { sessionTtlMs: TTL_MS, settleMs: 0, mayCreateStore: () => mayCreate }
+    const replica = new Replica(link, settings, this.#clock, events)
     void replica.start({ wanted: ignore, notified: ignore, abortAll: ignore, evicted: ignore })
     await this.renew()
     return replica
@@ -40,7 +41,7 @@ class Site {
     while (this.#clock.step(end))
   }
 
-  async replace(store = new MemoryStore()): Promise<void> {
+  async replace(store = MemoryStore.uninitialized()): Promise<void> {
     this.store = store
     await this.renew()
   }
@@ -244,4 +245,27 @@ test('a stop fails if it cannot record a loss, but not if it has recorded it bef
   await site.replace()
   await site.store.close()
   await assert.doesNotReject(second.stop(true))
+})
+
+test('a replica waits for a new store, and opens it once it is initialized', async () => {
+  const site = new Site()
+  await site.replace()
+  const replica = await site.join()
+  assert.deepEqual([replica.isValid, replica.status.lacksStore, site.halts], [false, true, 0])
+  assert.ok(await site.store.initialize())
+  await site.renew()
+  assert.deepEqual([replica.isValid, replica.status.lacksStore], [true, false])
+})
+
+test('a replica that finds a new store after its eviction halts it, even if it may create one', async () => {
+  const site = new Site()
+  const replica = await site.join(true)
+  const evicting = await site.evictAll()
+  const commit = evicting.commit.bind(evicting)
+  evicting.commit = (next) => {
+    site.store = MemoryStore.uninitialized()
+    return commit(next)
+  }
+  await site.renew()
+  assert.deepEqual([replica.isValid, await site.isHalted()], [false, true])
 })

@@ -136,7 +136,7 @@ const resumes =
   (what: 'empty' | 'backup'): Case =>
   ({ cluster, tokens }, { sessionTtl = 5, responseTimeout = 60 }) => {
     const ended = what === 'empty' ? [] : cluster.slots
-    if (what === 'empty') cluster.store = new MemoryStore()
+    if (what === 'empty') cluster.store = MemoryStore.uninitialized()
     for (const slot of ended) cluster.kill(slot)
     const request = {
       generation: ++tokens.generation,
