@@ -109,6 +109,7 @@ export async function startFleet(
   t: TestContext,
   server: Pick<Server, 'store'>,
   common: Settings = {},
+  { withoutStore = false } = {},
 ): Promise<Fleet> {
   const begun: Begun[] = []
   const onHead = ({ headers, url, method }: Seen) => {
@@ -121,6 +122,7 @@ export async function startFleet(
   const start = (settings: Settings = {}, cli = CLI) =>
     startProgram(t, upstream.url, {
       cli,
+      withoutStore,
       settings: {
         store: { ...store, sessionTtl: `${TTL_MS}ms` },
         // The last release needs a `settle` with a shared store.

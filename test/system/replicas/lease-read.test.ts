@@ -13,6 +13,7 @@ import {
   WITHOUT_POSTGRES,
   type PostgresServer,
 } from '../../support/stores/postgres/server.ts'
+import { createSharedStore } from '../../support/new-store.ts'
 import { startSwitch } from '../../support/stores/switch.ts'
 import { overEach, startFleet, type SharedStore } from './fleet.ts'
 
@@ -27,8 +28,13 @@ const postgresAt = (port: number, user = 'postgres'): SharedStore => ({
 const portOf = (url = '') => Number(new URL(url).port)
 
 async function joining(t: TestContext) {
-  const fleet = await startFleet(t, { store: () => postgresAt(0) })
-  return (store: SharedStore) => fleet.join({ leases: {}, store })
+  const fleet = await startFleet(t, { store: () => postgresAt(0) }, {}, { withoutStore: true })
+  let created: Promise<void> | undefined
+  return async (store: SharedStore) => {
+    // Only once, because a later connection would be taken for the first one of a replica.
+    await (created ??= createSharedStore(store))
+    return fleet.join({ leases: {}, store })
+  }
 }
 
 /** A replica's first connection is the one for its reads. All later ones reach `commits`. */

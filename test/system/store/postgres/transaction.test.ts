@@ -16,7 +16,7 @@ if (WITHOUT_POSTGRES === false) {
     const schema = newName()
     const url = `${server.url}?options=-c%20default_transaction_isolation%3Dserializable`
     const { store } = open(t, { url, schema })
-    await store.inspect()
+    await store.initialize()
     const client = new pg.Client(server.url)
     await client.connect()
     t.after(() => client.end())
