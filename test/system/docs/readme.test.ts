@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
+import { symlink } from 'node:fs/promises'
+import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { captures, read } from '../../support/docs/pages.ts'
 import { freePort } from '../../support/free-port.ts'
@@ -26,14 +28,22 @@ async function startApi(t: TestContext, command: string, port: number): Promise<
   await until(responds, 'the API responds')
 }
 
-/** Starts the proxy by a command of the README, with its store in `folder`. */
+/** A clone in which `npm start` has never run. It shares this checkout's build. */
+async function freshClone(t: TestContext): Promise<string> {
+  const folder = await temporaryFolder(t)
+  for (const name of ['package.json', '.ci', 'dist'])
+    await symlink(path.resolve(name), path.join(folder, name))
+  return folder
+}
+
+/** Starts the proxy by a command of the README, in the clone `folder`. */
 async function startProxy(t: TestContext, command: string, apiPort: number, folder: string) {
   const child = spawn('bash', ['-c', `exec ${command.replace('9000', String(apiPort))}`], {
+    cwd: folder,
     env: {
       ...process.env,
       FENCING_PROXY_LISTEN: '127.0.0.1:0',
       FENCING_PROXY_ADMIN: '127.0.0.1:0',
-      FENCING_PROXY_STORE_PATH: `${folder}/fence.db`,
     },
     stdio: ['ignore', 'pipe', 'inherit'],
     detached: true,
@@ -60,7 +70,7 @@ async function startProxy(t: TestContext, command: string, apiPort: number, fold
 /** Starts the proxy with an empty store, in front of an API. */
 async function start(t: TestContext, command: string) {
   const api = await startUpstream(t)
-  return startProxy(t, command, api.port, await temporaryFolder(t))
+  return startProxy(t, command, api.port, await freshClone(t))
 }
 
 /** Runs a command of the README against the proxy on `port`. Returns the whole response, with its head. */
@@ -80,7 +90,7 @@ const STALE = /^HTTP\/1\.1 409 [^]*Fencing-Result: stale[^]*a newer owner/i
 test("the README's commands work from top to bottom, on one store", async (t) => {
   assert.match(START, /^npm start -- --upstream http:\/\/127\.0\.0\.1:9000 /)
   assert.equal(COMMANDS[1], 'npm test')
-  const [apiPort, folder] = [await freePort(), await temporaryFolder(t)]
+  const [apiPort, folder] = [await freePort(), await freshClone(t)]
   let proxy = await startProxy(t, START, apiPort, folder)
   const expected = [ACCEPTED, STALE, ACCEPTED]
   for (const command of COMMANDS.slice(2)) {
@@ -107,7 +117,7 @@ test('with a scope from the path, one header is enough', async (t) => {
 
 test('reload says that a proxy without a file has nothing to read', async (t) => {
   const { folder } = await start(t, START)
-  const { stdout } = spawnSync('dist/cli.js', ['reload', '--data', folder], { encoding: 'utf8' })
+  const { stdout } = spawnSync('dist/cli.js', ['reload'], { cwd: folder, encoding: 'utf8' })
   assert.match(
     stdout,
     /started without a configuration file, so no route or other setting has changed/,
@@ -124,8 +134,11 @@ test('with --leases the proxy grants the lease that the manual asks for', async 
   )
 })
 
-test('npm start without arguments says in words what it needs', async () => {
-  const child = spawn('npm', ['start'], { stdio: ['ignore', 'pipe', 'pipe'] })
+test('npm start without arguments says in words what it needs', async (t) => {
+  const child = spawn('npm', ['start'], {
+    cwd: await freshClone(t),
+    stdio: ['ignore', 'pipe', 'pipe'],
+  })
   let stderr = ''
   child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()))
   await new Promise((resolve) => child.once('close', resolve))
