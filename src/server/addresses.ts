@@ -1,12 +1,7 @@
 /** Where the proxy listens, and where other replicas reach it. */
 import type { Server } from 'node:http'
 import type { Config } from '../config/config.ts'
-import {
-  AddressInUseError,
-  listen,
-  ListenError,
-  type InheritedSocket,
-} from '../http/net/sockets.ts'
+import { listen, ListenError, type InheritedSocket } from '../http/net/sockets.ts'
 import { StartError } from './errors.ts'
 
 /** Of the sockets from systemd, the one named `admin` is the admin port. */
@@ -24,25 +19,15 @@ export function listenAddressesOf(config: Config, inherited: readonly InheritedS
   return { data: data.length > 0 ? data : [config.listen], admin }
 }
 
-/**
- * An SQLite store is locked, so a second proxy gets as far as the ports only with another store.
- * That store need not be new, because an earlier failed start may have created it.
- */
-const OTHER_STORE =
-  'If that process is a proxy for the same API, use its data directory, or old tokens pass again.'
-
 /** Makes `server` listen. Rejects with a `StartError` that mentions the setting `key`. */
 export async function listenAt(
   key: string,
   server: Server,
   address: Parameters<typeof listen>[1],
-  isStoreShared: boolean,
 ): Promise<void> {
   try {
     await listen(server, address)
   } catch (error) {
-    if (error instanceof AddressInUseError && !isStoreShared)
-      throw new StartError(`${key}: ${error.message}. ${OTHER_STORE}`)
     throw error instanceof ListenError ? new StartError(`${key}: ${error.message}`) : error
   }
 }

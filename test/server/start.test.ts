@@ -1,24 +1,12 @@
 /** A start admits nothing before the store is ready, and one that fails hides nothing from the next. */
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
-import net from 'node:net'
-import path from 'node:path'
 import { test } from 'node:test'
 import type { Builders } from '../../src/server/builders.ts'
 import { StartError } from '../../src/server/errors.ts'
 import { StoreError } from '../../src/core/store/store.ts'
 import { freePort } from '../support/free-port.ts'
-import {
-  gate,
-  request,
-  SHORT_TIMEOUT,
-  startUpstream,
-  temporaryFolder,
-  until,
-  write,
-} from '../support/harness.ts'
+import { gate, request, SHORT_TIMEOUT, startUpstream, until, write } from '../support/harness.ts'
 import { leased, release } from '../support/lease/asks.ts'
-import { replicasOf } from '../support/replicas.ts'
 import { beforeCommits, withCalls, withStore } from '../support/store.ts'
 import { inheritedWaits, QUEUED, resultOf, startRestarts } from './restarts.ts'
 
@@ -80,27 +68,6 @@ test('a start that fails gives its own cause, even if the store then fails too',
     name: 'StartError',
     message: /^listen: .* is in use by another process/,
   })
-})
-
-test('with SQLite, each address in use gets the warning about the data directory', async (t) => {
-  const { api, start } = await startRestarts(t)
-  const socket = { path: path.join(await temporaryFolder(t), 'fence.sock') }
-  const other = net.createServer().listen(socket)
-  t.after(() => other.close())
-  await once(other, 'listening')
-  const message =
-    / is in use by another process; .*\. If that process is a proxy for the same API, use its data directory, or old tokens pass again\.$/
-  // Only the first start creates the store.
-  for (const busy of [{ listen: at(api.port) }, { admin: at(api.port) }, { listen: socket }])
-    await assert.rejects(start(busy), { message })
-  const missing = { path: path.join(socket.path, 'missing') }
-  await assert.rejects(start({ listen: missing }), { message: /create it first$/ })
-})
-
-test('with a shared store, a port in use gets no warning about the data directory', async (t) => {
-  const { url, port } = await startUpstream(t)
-  const joining = replicasOf(t, url).join({ listen: at(port) })
-  await assert.rejects(joining, { message: /choose another port$/ })
 })
 
 test('a start that fails closes its ports, and leaves the wait for a crash to the next', async (t) => {

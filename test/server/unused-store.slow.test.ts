@@ -8,6 +8,7 @@ import { promisify } from 'node:util'
 import { stop } from '../support/cli/operator.ts'
 import { CLI } from '../support/built.ts'
 import { startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
+import { createMissingStore } from '../support/new-store.ts'
 import { SHORT_WAITS, startProgram } from '../support/program.ts'
 
 /** A volume that is the working directory of the proxy and of its commands. */
@@ -15,12 +16,14 @@ async function volume(t: TestContext) {
   const [{ url }, folder] = [await startUpstream(t), await temporaryFolder(t)]
   return {
     folder,
-    start: (data: string) =>
-      startProgram(t, url, {
+    start(data: string) {
+      createMissingStore({ path: path.join(folder, data, 'fence.db') })
+      return startProgram(t, url, {
         folder,
         command: ['env', '-C', folder, process.execPath, CLI],
         settings: { ...SHORT_WAITS, store: {}, data },
-      }),
+      })
+    },
     async run(...args: string[]) {
       const line = [CLI, ...args, '--config', 'config.json']
       const { stdout, stderr } = await promisify(execFile)(process.execPath, line, { cwd: folder })

@@ -126,7 +126,7 @@ test(
     // Only the program sees the mount, so it ends with the program.
     const mount = 'mount -t tmpfs -o size=24m tmpfs "$0" && exec "$@"'
     const proxy = await startProgram(t, api.url, {
-      settings: { data, store: {}, clientTimeout: '10m' },
+      settings: { data, store: { create: 'always' }, clientTimeout: '10m' },
       command: ['unshare', '-rm', 'sh', '-c', mount, data, process.execPath, CLI],
     })
     const disk = `/proc/${proxy.child.pid}/root${data}`
