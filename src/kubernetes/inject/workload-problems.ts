@@ -17,6 +17,7 @@ import { SHARED } from './shared-store-advice.ts'
 import { delayWarnings } from './shutdown-delay.ts'
 import { readSidecarSettings } from './sidecar-settings.ts'
 import { SIDECAR } from './sidecar.ts'
+import { distantTimeWarnings } from './store-creation.ts'
 import { storeProxyDoubts } from './store-proxy.ts'
 import { isMadeByWorkload, readTemplate, type Manifest } from './workload.ts'
 
@@ -81,6 +82,7 @@ function podWarnings(template: Pod, decision: Decision): string[] {
   const messages = [
     ...routeWarnings(pod),
     ...delayWarnings(settings),
+    ...distantTimeWarnings(settings, Date.now()),
     ...storeProxyDoubts(pod, settings),
   ]
   if (decision.kind !== 'injected' || refusalOf(decision) !== undefined) return messages

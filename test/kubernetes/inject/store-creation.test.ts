@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { parse } from 'yaml'
 import { decide } from '../../../src/kubernetes/inject/patch.ts'
-import { findWarnings } from '../../../src/kubernetes/inject/workload.ts'
+import { reviewWorkload } from '../../../src/kubernetes/inject/workload-problems.ts'
 import type { Pod } from '../../../src/kubernetes/model/pod.ts'
 import {
   containerOf,
@@ -82,7 +82,7 @@ test('the webhook, inject and the audit warn only of a time that is over 24 hour
   ] as const) {
     const pod = podOf({ annotations: { 'store-create-until': inHours(hours) } })
     for (const messages of [
-      findWarnings({ kind: 'Deployment', spec: { template: pod } }, INJECTOR),
+      reviewWorkload({ kind: 'Deployment', spec: { template: pod } }, INJECTOR).warnings,
       runInject(JSON.stringify(pod), FLAGS).messages,
       runInjectCheck(JSON.stringify(pod), FLAGS).messages,
     ]) {
