@@ -51,7 +51,9 @@ export function reviewWorkload(object: Manifest, injector: Injector, before?: Ma
   const current = examine(object, injector)
   if (current === undefined) return { refusals: [], warnings: [] }
   const { pod, decision, problems } = current
-  const known = (before && examine(before, injector))?.problems.flatMap(({ fault }) => fault ?? [])
+  // `kubectl delete --cascade=orphan` removes a ReplicaSet's owner, and that adds no fault.
+  const old = before && { ...before, metadata: { ...before.metadata, ownerReferences: [] } }
+  const known = (old && examine(old, injector))?.problems.flatMap(({ fault }) => fault ?? [])
   const isAdded = ({ fault }: Problem) =>
     fault !== undefined &&
     !known?.some(({ id, size = 0 }) => id === fault.id && size >= (fault.size ?? 0))
