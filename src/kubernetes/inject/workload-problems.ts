@@ -152,9 +152,12 @@ function misplacedAnnotations(object: Manifest, pod: Pod, prefix: string): Probl
   const about = 'misplaced-annotation'
   const inject = `${prefix}/inject`
   const outer = outerAnnotations(object)
-  const isAsked = inject in outer && parseBoolean(outer[inject] ?? '') !== false
+  // As on a Pod, the label and a misspelt key ask for a fence too.
+  const isLabelled = !(inject in outer) && parseBoolean(object.metadata?.labels?.[inject] ?? '')
+  const isAsked = isLabelled === true || asksForFence(outer, prefix)
   if (isAsked && !(inject in (pod.metadata?.annotations ?? {})) && !hasFence(pod, prefix)) {
-    const message = `not fenced: ${inject} is on the ${object.kind}; it belongs on the Pod template, in ${templateOf(object)}.metadata.annotations`
+    const what = isLabelled === true || inject in outer ? inject : `a key with the prefix ${prefix}`
+    const message = `not fenced: ${what} is on the ${object.kind}; it belongs on the Pod template, in ${templateOf(object)}.metadata.annotations`
     return [{ about, message, fault: { id: inject } }]
   }
   return unusedKeys(object, pod, prefix)
