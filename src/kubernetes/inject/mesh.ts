@@ -30,6 +30,8 @@ const JOINING = {
   'sidecar.istio.io/inject': 'true',
   'istio.io/dataplane-mode': 'ambient',
   'ambient.istio.io/redirection': 'enabled',
+  'kuma.io/sidecar-injection': 'enabled',
+  'consul.hashicorp.com/connect-inject': 'true',
 }
 
 /**

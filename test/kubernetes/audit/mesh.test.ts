@@ -82,7 +82,12 @@ describe('the redirect of --redirect-image', () => {
   const redirectImage = 'iptables:1'
 
   test('is refused by inject if the template asks for a mesh', () => {
-    for (const asking of [MESHED, { 'sidecar.istio.io/inject': 'true' }]) {
+    for (const asking of [
+      MESHED,
+      { 'sidecar.istio.io/inject': 'true' },
+      { 'kuma.io/sidecar-injection': 'enabled' },
+      { 'consul.hashicorp.com/connect-inject': 'true' },
+    ]) {
       const text = textOf([deployment(podWith(asking, redirect))])
       const { code, messages } = runInject(text, { ...FLAGS, redirectImage })
       assert.equal(code, 1)
