@@ -9,6 +9,7 @@ import {
   API,
   assertApproved,
   assertFound,
+  assertNotChecked,
   deployment,
   FLAGS,
   NAMED,
@@ -75,6 +76,12 @@ describe('with Linkerd', () => {
     assertApproved(...objects)
     assertFound(/^open-app-port: .* add 9000 to /, ...outputOf(...objects))
   })
+})
+
+test("a policy that allows the tunnel of Istio's ambient mode does not close the app's port", () => {
+  const api = (steering: Record<string, string>) => deployment(podWith({}, steering))
+  assertNotChecked(/port 15008, .* the app's port 9000/, api(NAMED), policy(15080, 15008))
+  assertApproved(api({ 'app-socket': '/run/app/api.sock' }), policy(9000, 15008))
 })
 
 describe('the redirect of --redirect-image', () => {
