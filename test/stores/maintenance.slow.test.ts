@@ -3,6 +3,8 @@ import { mkdir, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import { MemoryStore } from '../support/stores/memory.ts'
+import { openFile } from '../../src/stores/sqlite/file.ts'
+import { changeFormat } from '../../src/stores/sqlite/format.ts'
 import { restore } from '../../src/stores/sqlite/restore.ts'
 import { temporaryFolder } from '../support/harness.ts'
 import {
@@ -53,7 +55,12 @@ describe('in SQLite', () => {
     await leader.commit({ presenceDeletes: ['/living'] })
     await pruneAll(store)
     await store.backup(after)
-    for (const file of [before, after]) await restore(file, file, 'current', 0, ignore)
+    // The tests use them as stores too.
+    for (const file of [before, after]) {
+      const { db } = openFile(file, false, 'recovery')
+      changeFormat(db, { copy: undefined })
+      db.close()
+    }
   }
 
   async function assertCarried(t: TestContext, file: string) {

@@ -128,3 +128,11 @@ test('a resume fails if another has finished during its wait, and the store is i
   await assert.rejects(resume(store, REQUEST, ignore), /resumed or replaced meanwhile/)
   assert.equal(await floorOf(store), token('1.0'))
 })
+
+test('a halted store stays halted if it has tokens of the generation', async () => {
+  const store = new MemoryStore()
+  await fill(store, { '/a': '1.7' })
+  await store.halt('a test')
+  await assert.rejects(resume(store, { generation: 1n, silenceMs: 0 }, ignore), /NOT LOCKED OUT/)
+  assert.equal((await store.inspect()).isHalted, true)
+})
