@@ -8,6 +8,7 @@ import { retain } from '../../../src/base/sqlite-objects.ts'
 import { formatToken } from '../../../src/base/token.ts'
 import { addressOf, maxSilenceMsOf } from '../../../src/core/store/metadata.ts'
 import { prune } from '../../../src/stores/prune.ts'
+import { openFile, type OpenedFile } from '../../../src/stores/sqlite/file.ts'
 import { restore } from '../../../src/stores/sqlite/restore.ts'
 import { resumeFile, type FileResumeRequest } from '../../../src/stores/sqlite/resume.ts'
 import type { Store } from '../../../src/core/store/store.ts'
@@ -236,6 +237,19 @@ describe('a store that cannot be opened', () => {
     assert.match(messages[0] ?? '', /^there was no store .*, so a new one was created/)
     assert.deepEqual(fs.readdirSync(dirname(path)), ['fence.db'])
     await assertLockedOut(await open(path, { create: false }))
+  })
+
+  test('a resume succeeds if a waiting proxy opens the new store first, and that proxy waits too', async (t) => {
+    const path = newPath()
+    let proxy: OpenedFile | undefined
+    t.after(() => proxy?.db.close())
+    const openAsProxy = () => void (proxy ??= openFile(path, false, 'proxy'))
+    const { generation, isRepeated } = await resume(path, { silenceMs: 7 }, openAsProxy)
+    assert.deepEqual([generation, isRepeated], [2n, false])
+    assert.deepEqual(
+      proxy?.earlier.map(({ about }) => maxSilenceMsOf(about ?? '')),
+      [7],
+    )
   })
 
   for (const suffix of ['', '-wal']) {
