@@ -1443,7 +1443,7 @@ components:
         - const: warning
         - const: note
     TroubleCode:
-      description: '- `stop`: the proxy is stopping. - `start`: the proxy has started, and the store has not responded yet. - `handover`: the proxy has started while its predecessor still has the SQLite store open. - `slow`: a commit or a query is slow. - `silent`: a commit has had no response for ten seconds. - `marks_lost`: a shared store has lost marks, and refuses commits. - `no_store`: there is no store, or only a copy of one. - `error`: anything else. The text contains the original error message.'
+      description: '- `stop`: the proxy is stopping. - `start`: the proxy has started, and the store has not responded yet. - `handover`: the proxy has started while its predecessor still has the SQLite store open. - `slow`: a commit or a query is slow. - `silent`: a commit has had no response for ten seconds. - `marks_lost`: a shared store has lost marks, and refuses commits. - `no_store`: there is no store. - `backup`, `migrated`: the SQLite file is only a copy of a store. - `error`: anything else. The text contains the original error message.'
       anyOf:
         - const: stop
         - const: start
@@ -1452,6 +1452,8 @@ components:
         - const: silent
         - const: marks_lost
         - const: no_store
+        - const: backup
+        - const: migrated
         - const: error
     StoreFailing:
       description: The proxy refuses some requests, because its store fails or it is stopping. A start, a stop and a short delay are warnings.

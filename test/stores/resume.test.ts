@@ -7,7 +7,7 @@ import { resume } from '../../src/stores/resume.ts'
 import { join } from '../support/stores/maintenance.ts'
 import { printedAs } from '../support/cli/printed-steps.ts'
 import { MemoryStore } from '../support/stores/memory.ts'
-import { ignore } from '../support/stores/migration.ts'
+import { fill, ignore } from '../support/stores/migration.ts'
 import { token } from '../support/stores/session.ts'
 
 const REQUEST = { generation: 2n, silenceMs: 0 }
@@ -80,7 +80,7 @@ for (const [who, about] of [
       resume(store, REQUEST, ignore),
       printedAs(
         new RegExp(
-          `in use by ${about.address}\\..* keep them from restarting .* do not restore it again\\. Repeat this command`,
+          `in use by ${about.address}\\..* keep them from restarting .* Repeat this command`,
         ),
       ),
     )
