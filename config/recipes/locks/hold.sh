@@ -46,15 +46,16 @@ keep_lock() {
     wait "$renewal"
     case $? in
       0) renewed=$asked ;;
-      2) stop_work 'the lock is lost' ;;
+      2) stop_work 'the lock is lost' $(($(clock) + 500)) ;;
     esac
   done
 }
 
 # Pauses for $1 seconds. But it stops the job if that pause would end in the lock's last second.
 pause_in_time() {
-  left=$((renewed + TTL * 100 - $(clock)))
-  [ "$left" -gt $(((${1%.*} + 1) * 100)) ] || stop_work 'the lock is lost, or is about to expire'
+  expiry=$((renewed + TTL * 100))
+  [ $((expiry - $(clock))) -gt $(((${1%.*} + 1) * 100)) ] ||
+    stop_work 'the lock is lost, or is about to expire' $((expiry - 50))
   pause "$1"
 }
 
@@ -70,11 +71,12 @@ guard_work() {
   exec setsid sh -c 'while grep -q ") [^Z] " "/proc/$0/stat"; do sleep 1; done; kill -KILL "-$1"' "$keeper" "$job"
 }
 
+# Gives the reason in $1, asks the job to stop, and kills it when the clock reaches $2.
 stop_work() {
   echo "$1, so the job is stopped" >&2
   kill -USR1 $$ 2>/dev/null
   signal_work TERM
-  pause 5
+  while [ "$(clock)" -lt "$2" ]; do pause 0.1; done
   signal_work KILL
   exit
 }

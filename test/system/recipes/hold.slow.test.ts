@@ -147,15 +147,17 @@ for (const shell of ['/bin/sh', '/bin/bash']) {
       await succeeds(await hold(t, WAIT, renew))
     })
 
-    test('stops the job if no renewal succeeds, even if it ignores SIGTERM', async (t) => {
-      const script = await hold(t, `trap "" TERM; ${WAIT}`, 'false', undefined, 4)
+    test('kills the job when its lock is about to expire, without a grace period', async (t) => {
+      const work = `trap "" TERM; echo started; sleep 6; echo expired; ${WAIT}`
+      const script = await hold(t, work, 'false', undefined, 4)
       assert.equal(await ends(script), 76)
       assert.match(script.output, /about to expire/)
+      assert.doesNotMatch(script.output, /expired/)
     })
 
     test('stops the job while a renewal hangs', async (t) => {
-      const renew = 'until [ -e stopped ]; do sleep 0.1; done; echo held'
-      const script = await hold(t, `trap "touch stopped; exit" TERM; ${WAIT}`, renew, undefined, 4)
+      const renew = 'until [ -e released ]; do sleep 0.1; done; echo held'
+      const script = await hold(t, WAIT, renew, 'touch released', 4)
       assert.equal(await ends(script), 76)
       assert.match(script.output, /about to expire/)
     })
