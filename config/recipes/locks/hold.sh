@@ -36,7 +36,6 @@ hold() {
 keep_lock() {
   # A signal to the script's whole group must not end the renewals, because the job may take long to stop.
   trap : HUP INT QUIT TERM
-  renewed=$(clock)
   while pause_in_time 2; is_working; do
     asked=$(clock)
     # In the background, because a renewal that hangs must not delay the stop.
@@ -64,6 +63,9 @@ clock() {
   IFS='. ' read -r seconds hundredths _ </proc/uptime
   echo $((seconds * 100 + 1$hundredths))
 }
+
+# The TTL counts from the request for the lock, and not from its response. A script that waits first sets this again.
+renewed=$(clock)
 
 # A `kill -9` of the script's whole group ends the renewals, but does not reach the job. So this process kills the job.
 guard_work() {

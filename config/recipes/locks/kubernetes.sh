@@ -32,6 +32,7 @@ fi
 sleep "$(printf %s "$lease" | jq '.spec | if (.holderIdentity // "") == "" then 0 else .leaseDurationSeconds // 15 end')"
 now() { date -u +%FT%T.000000Z; }
 since=$(now)
+renewed=$(clock)
 mine=$(printf %s "$lease" | jq --arg me "${POD_UID:?}" --arg now "$since" --argjson ttl "$TTL" \
   '.spec += {holderIdentity: $me, leaseDurationSeconds: $ttl, acquireTime: $now, renewTime: $now}')
 token=$(printf %s "$mine" | kubectl "$verb" -f - -o jsonpath='{.metadata.resourceVersion}')

@@ -35,7 +35,8 @@ ask() {
 }
 
 token=
-if ask "create -e /job-17 $HOSTNAME" 30 && [[ $line = Created* ]] && ask 'stat /job-17' 30 && [[ $line = cZxid* ]]; then
+if ask "create -e /job-17 $HOSTNAME" 30 && [[ $line = Created* ]] &&
+  renewed=$(clock) && ask 'stat /job-17' 30 && [[ $line = cZxid* ]]; then
   mine=$line
   token=$((${line#*=})) # 0x100000003 becomes 4294967299
 fi

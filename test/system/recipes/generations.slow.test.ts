@@ -33,7 +33,7 @@ const UNAWARE: Change = ['renew() { ', 'renew() { echo held; return; ']
 const PAUSES = {
   never: {},
   'before the lock': { lock: [['etcdctl lock --ttl', `${WAIT}\netcdctl lock --ttl`]] },
-  'before work': { lock: [['  hold "', `  ${WAIT}; hold "`]] },
+  'before work': { lock: [['  hold "', `  ${WAIT}; renewed=$(clock); hold "`]] },
   'before the write': { work: [['exec ', `${WAIT}\nexec `]] },
 } satisfies Record<string, Pause>
 

@@ -155,6 +155,16 @@ for (const shell of ['/bin/sh', '/bin/bash']) {
       assert.doesNotMatch(script.output, /expired/)
     })
 
+    test('counts the TTL from the request for the lock', async (t) => {
+      const folder = await temporaryFolder(t)
+      await writeFile(path.join(folder, 'work'), `#!/bin/sh\n${WAIT}`, { mode: 0o755 })
+      const text = `${recipeFile('locks/hold.sh', [['TTL=10', 'TTL=4']])}
+        renew() { touch go; echo held; }
+        release() { :; }
+        sleep 4; hold 1`
+      assert.equal(await ends(startScript(t, [shell, '-c', text], folder)), 76)
+    })
+
     test('stops the job while a renewal hangs', async (t) => {
       const renew = 'until [ -e released ]; do sleep 0.1; done; echo held'
       const script = await hold(t, WAIT, renew, 'touch released', 4)
