@@ -23,12 +23,15 @@ fi
 trap '' HUP TSTP
 
 # etcdctl renews the lock while its command runs, and then releases it. But it does not end the command if the lock is
-# lost, so `renew` checks that the key still exists.
+# lost, so `renew` checks that the key still exists. It also extends the lease, whose ID ends the key, because hold.sh
+# counts a whole TTL from each renewal.
 etcdctl lock --ttl="$TTL" jobs/17 -- sh -ec '
   . "$0"
+  etcdctl lease keep-alive --once "${ETCD_LOCK_KEY##*/}" >/dev/null
   key=$(etcdctl get "$ETCD_LOCK_KEY" -w fields)
   token=$(echo "$key" | sed -n "s/^\"CreateRevision\" : //p")
-  renew() { etcdctl get "$ETCD_LOCK_KEY" --keys-only --command-timeout=3s; }
+  extend() { timeout 3 etcdctl lease keep-alive --once "${ETCD_LOCK_KEY##*/}"; }
+  renew() { key=$(etcdctl get "$ETCD_LOCK_KEY" --keys-only --command-timeout=3s) && { [ -z "$key" ] || extend; }; }
   release() { :; }
   hold "${token:?the lock is already lost}"' "$hold" &
 locker=$!

@@ -162,6 +162,15 @@ describe('lock recipes', { concurrency: 2, timeout: 300_000 }, () => {
       await fails(await start(t, 'etcd', env, workAt(port)), /502/)
     })
 
+    await t.test(
+      'a lease that is not extended stops the job, although its key exists',
+      async (t) => {
+        const etcdctl = '[ "$1" = lease ] && [ -e started ] && exit 1; exec /usr/bin/etcdctl "$@"'
+        const script = await start(t, 'etcd', env, { etcdctl, work: `touch started; ${WAIT}` })
+        await fails(script, /about to expire/)
+      },
+    )
+
     await t.test('a lock that is lost before its token is read starts no work', async (t) => {
       const lose: Change = ['key=', 'etcdctl del "$ETCD_LOCK_KEY"; key=']
       await getsNoLock(await start(t, 'etcd', env, {}, [lose]), /already lost/)
