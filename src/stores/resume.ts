@@ -42,7 +42,8 @@ const COMMAND_TTL_MS = 5_000
 /**
  * Refuses while a replica commits. Otherwise halts the store, waits until the last writes have
  * settled, and resumes the store at `generation`. If this is interrupted during the wait, the store
- * stays halted. So does a halted store that has tokens of `generation`. Rejects with a `StoreError`.
+ * stays halted. So does a store that was refusing writes, if `generation` was already in use. Rejects
+ * with a `StoreError`.
  *
  * @param report receives progress messages
  */
@@ -70,10 +71,12 @@ export async function resume(
     return undefined
   })
   const [highestMark] = await Promise.all([scan, delay(waitMs)])
-  if (found.isHalted) refuseUsedGeneration(generation, { highestMark })
   // Read the floor after the wait. A replica that noticed the loss meanwhile has restored the floor
   // that it knew.
-  const { floor } = await store.inspect()
+  const { floor, isHalted } = await store.inspect()
+  const earlier = generationOf(floor)
+  const lacksMarks = found.isHalted || found.sessions.some(isMarker) || floor !== found.floor
+  if (isHalted && lacksMarks) refuseUsedGeneration(generation, { highestMark, generation: earlier })
   if (!(await store.resume(generation, sessions))) {
     throw new StoreError({
       fact: 'the store was resumed or replaced meanwhile, and is in use again',
@@ -84,9 +87,12 @@ export async function resume(
   if (sessions.some(isMarker)) {
     report('gave up an unfinished migration. The generation replaces the marks that it lacked')
   }
-  const earlier = floor === undefined ? 0n : splitToken(floor).generation
   const isRepeated = earlier >= generation
   return { generation: isRepeated ? earlier : generation, isRepeated, highestMark }
+}
+
+function generationOf(floor: Token | undefined): bigint {
+  return floor === undefined ? 0n : splitToken(floor).generation
 }
 
 export async function findHighestMark({ maintenance }: Store): Promise<Token | undefined> {

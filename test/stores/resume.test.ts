@@ -34,10 +34,29 @@ test('a resume succeeds if it cannot read the marks, and says so', async () => {
   assert.equal((await store.inspect()).isHalted, false)
 })
 
-test('a resume reports itself as repeated if a replica restores the same generation during the wait', async () => {
+test('a generation that was in use opens no store that refuses writes', async () => {
+  const marker = { marks: '0'.repeat(16), migrates: '0'.repeat(16) }
+  const [halted, wiped, unfinished] = [
+    new MemoryStore(),
+    MemoryStore.uninitialized(),
+    new MemoryStore(),
+  ]
+  await halted.halt('marks are lost', token('2.0'))
+  await unfinished.importGeneration(2n)
+  await join(unfinished, formatCommandInfo('store migrate', MARKER_SILENCE_MS, marker))
+  onInspection(unfinished, 2, () => unfinished.halt())
+  // A replica notices the loss only after the resume has begun.
+  onInspection(wiped, 2, () => wiped.halt('marks are lost', token('2.0')))
+  for (const store of [halted, wiped, unfinished]) {
+    await assert.rejects(resume(store, REQUEST, ignore), /NOT LOCKED OUT/)
+    assert.equal((await store.inspect()).isHalted, true)
+  }
+})
+
+test('a resume that has finished can be repeated', async () => {
   const store = new MemoryStore()
-  const restoreFloor = () => void store.halt('marks are lost', token('2.0'))
-  assert.equal((await resume(store, REQUEST, restoreFloor)).isRepeated, true)
+  await resume(store, REQUEST, ignore)
+  assert.equal((await resume(store, REQUEST, ignore)).isRepeated, true)
 })
 
 test('a resume does not report itself as repeated if the first attempt was interrupted during its wait', async () => {

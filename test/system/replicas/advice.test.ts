@@ -11,10 +11,10 @@ import { SHORT_WAITS, type Started } from '../../support/program.ts'
 import { startFleet, stop, TTL_MS, verdict, type SharedStore } from './fleet.ts'
 import { LOSING_SERVERS } from './losing.ts'
 
-async function resume(t: TestContext, store: SharedStore, generation: string): Promise<string> {
+async function resume(t: TestContext, store: SharedStore, generation: string, code = 0) {
   const settings = { ...store, sessionTtl: `${TTL_MS}ms` }
   const { status, stderr } = await run(t, settings, 'resume', '--generation', generation)
-  assert.equal(status, 0, stderr)
+  assert.equal(status, code, stderr)
   return stderr
 }
 
@@ -83,7 +83,7 @@ for (const { name, skip, start } of LOSING_SERVERS) {
       assert.match(output, /If .* no shared store came back while a proxy still ran:\n +3\. Wait/)
     })
 
-    test(`a resume says that ${name} already had the generation, and advises a higher one`, async (t) => {
+    test(`a resume refuses the generation that ${name} had before it was emptied`, async (t) => {
       const { store, empty } = await start(t)
       const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
       assert.doesNotMatch(await resume(t, store, '1'), /already had/)
@@ -92,10 +92,8 @@ for (const { name, skip, start } of LOSING_SERVERS) {
       await empty()
       await waitForHaltOfStore(t, store)
 
-      const repeated = await resume(t, store, '1')
-      assert.match(repeated, /settled\n.*already had generation 1, so its tokens still pass/)
-      assert.match(repeated, /Otherwise:\n +1\. Stop all proxies.*\n.* with a higher generation/)
-      assert.doesNotMatch(repeated, /replicas resume/)
+      assert.match(await resume(t, store, '1', 1), /NOT LOCKED OUT.*a generation above 1/s)
+      await waitForHaltOfStore(t, store)
       assert.doesNotMatch(await waitForHalt(replica), /(?<!keep them from )restart/)
 
       await stop(replica)
