@@ -84,6 +84,11 @@ export async function resume(
       cases: [{ condition: 'To resume once more', steps: [STOP_REPLICAS, REPEAT_COMMAND] }],
     })
   }
+  if (found.isNew) {
+    report(
+      'there was no store, so a new one was created. If the replicas have their store elsewhere, old tokens still pass there',
+    )
+  }
   if (sessions.some(isMarker)) {
     report('gave up an unfinished migration. The generation replaces the marks that it lacked')
   }

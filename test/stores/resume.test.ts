@@ -53,6 +53,17 @@ test('a generation that was in use opens no store that refuses writes', async ()
   }
 })
 
+test('a resume says so if it creates the store, because its settings may be wrong', async () => {
+  for (const [store, isNew] of [
+    [MemoryStore.uninitialized(), true],
+    [new MemoryStore(), false],
+  ] as const) {
+    const said: string[] = []
+    await resume(store, REQUEST, (message) => said.push(message))
+    assert.equal(said.join().includes('a new one was created'), isNew)
+  }
+})
+
 test('a resume that has finished can be repeated', async () => {
   const store = new MemoryStore()
   await resume(store, REQUEST, ignore)
