@@ -15,7 +15,7 @@ import {
   type SharedStore,
   type Store,
 } from '../core/store/store.ts'
-import { refuseUsedGeneration } from './lock-out.ts'
+import { refuseUsedGeneration, type KnownTokens } from './lock-out.ts'
 
 export interface ResumeRequest {
   readonly generation: bigint
@@ -65,12 +65,13 @@ export async function resume(
   report(`waits ${formatDuration(waitMs)}, until the last writes have settled`)
   // The scan fails on a damaged mark, and on an old schema that cannot be updated. Neither prevents
   // a resume, so the failure is only reported.
-  const scan = findHighestMark(store).catch((error: unknown) => {
+  const scan = findKnownTokens(store).catch((error: unknown) => {
     if (!(error instanceof StoreError)) throw error
     report(`could not compare the generation with the stored marks: ${error.message}`)
     return undefined
   })
-  const [highestMark] = await Promise.all([scan, delay(waitMs)])
+  const [known] = await Promise.all([scan, delay(waitMs)])
+  const highestMark = known?.highestMark
   // Read the floor after the wait. A replica that noticed the loss meanwhile has restored the floor
   // that it knew.
   const { floor, isHalted } = await store.inspect()
@@ -100,11 +101,12 @@ function generationOf(floor: Token | undefined): bigint {
   return floor === undefined ? 0n : splitToken(floor).generation
 }
 
-export async function findHighestMark({ maintenance }: Store): Promise<Token | undefined> {
-  let found = (await maintenance.status()).issueFloor
+export async function findKnownTokens({ maintenance }: Store): Promise<KnownTokens> {
+  const { floor, issueFloor } = await maintenance.status()
+  let highestMark = issueFloor
   for await (const page of maintenance.scan(''))
-    found = highest(found, ...page.map(({ mark }) => mark))
-  return found
+    highestMark = highest(highestMark, ...page.map(({ mark }) => mark))
+  return { highestMark, generation: generationOf(floor) }
 }
 
 /**

@@ -86,3 +86,14 @@ test('a migration refuses a generation that its source has tokens of', async (t)
   await assert.rejects(migrate(from, to, 0, ignore, 1n), /NOT LOCKED OUT/)
   assert.deepEqual(await marksIn(to), {})
 })
+
+test('a migration refuses a generation that its target has had, except from its own attempt', async (t) => {
+  const [{ backup }, to] = [await filesOf(t), new MemoryStore()]
+  await interrupt(backup, to, 1n)
+  await to.importGeneration(1n)
+  await run(backup, to, 1n)
+  await assert.rejects(run(backup, to, 1n), /NOT LOCKED OUT/)
+  await fill(to, { '/b': '2.7' })
+  await assert.rejects(run(backup, to, 2n), /NOT LOCKED OUT/)
+  assert.deepEqual((await to.inspect()).sessions, [])
+})
