@@ -1,7 +1,7 @@
 import { monotonicClock, type Clock } from '../base/clock.ts'
 import { stdoutLog, type Log } from '../base/log.ts'
 import { Barrier, type BarrierSettings } from '../core/fence/barrier.ts'
-import { Seals } from '../core/fence/seal.ts'
+import { Seals, type KeySource } from '../core/fence/seal.ts'
 import type { Store } from '../core/store/store.ts'
 import { watchPem } from '../http/net/certificate.ts'
 import type { Forwarder, ForwardSettings } from '../core/proxy/upstream/exchange.ts'
@@ -15,7 +15,7 @@ export interface Builders {
   log(level: string): Log
   store: typeof openStore
   barrier(settings: () => BarrierSettings, clock: Clock): Barrier
-  seals(store: Store, clock: Clock, responseTimeoutMs: number): Seals
+  seals(store: KeySource, clock: Clock, responseTimeoutMs: number): Seals
   forwarder(settings: ForwardSettings): Forwarder
   watchPem: typeof watchPem
   history: typeof openHistory
