@@ -1092,8 +1092,8 @@ components:
           type: string
           description: Why the store cannot be reached.
         waitsForStore:
-          type: boolean
-          description: 'Only in `/healthz`: the proxy has found no store, and has admitted nothing since its start.'
+          type: string
+          description: 'Only in `/healthz`: the type of the store, if the proxy has found none, and has admitted nothing since its start.'
     Settings:
       type: object
       required:
