@@ -198,7 +198,10 @@ const COMMANDS: Readonly<Record<string, Scenario>> = {
     const replica = await join(store, '{"sessionTtlMs":0,"silenceMs":1}')
     await replica.raise('/a', token('41'))
     await replica.raise('/leased', token('1.0'))
-    await replica.raise('/leased', terms('id'))
+    // The generation does not supersede this lease, so the resume has to delete it.
+    const lease = { ...terms('id'), grantedAt: 0, renewedAt: 0 }
+    await replica.commit({ leasePuts: [{ ...lease, scope: '/leased', token: token('1.0') }] })
+    assert.equal((await leasesIn(store)).length, 1)
     const key = await store.sealingKey(randomBytes(32))
     return {
       command: (store) => resume(store, { generation: 1n, silenceMs: 1 }, ignore),
