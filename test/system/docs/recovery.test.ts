@@ -185,6 +185,7 @@ for (const [loss, source, startStore, skip] of CASES) {
         }
       }
 
+      await succeeds(site.start('fencing-proxy store init --config fencing.yaml --data data'))
       const proxy = await site.serve()
       await takeOver('42')
       if (site.store.repair === 'restore')
