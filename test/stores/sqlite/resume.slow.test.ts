@@ -11,7 +11,7 @@ import { prune } from '../../../src/stores/prune.ts'
 import { openFile, type OpenedFile } from '../../../src/stores/sqlite/file.ts'
 import { restore } from '../../../src/stores/sqlite/restore.ts'
 import { resumeFile, type FileResumeRequest } from '../../../src/stores/sqlite/resume.ts'
-import type { Store } from '../../../src/core/store/store.ts'
+import { NoStoreError, type Store } from '../../../src/core/store/store.ts'
 import { storesHere, type OpenFile } from '../file.ts'
 import { temporaryFolder } from '../folder.ts'
 import {
@@ -309,8 +309,11 @@ describe('a resume that is killed after any step', () => {
 
   /** What a proxy finds that starts now. */
   async function stageOf(path: string): Promise<string> {
-    if (!fs.existsSync(path)) return 'unchanged'
-    const file = await open(path, { create: false })
+    const file = await open(path, { create: false }).catch((error: unknown) => {
+      if (error instanceof NoStoreError) return undefined
+      throw error
+    })
+    if (file === undefined) return 'unchanged'
     try {
       if ((await leasesIn(file.store)).length > 0) {
         const mark = (await file.store.read('/known'))?.mark ?? token('0')

@@ -18,7 +18,8 @@ for (const state of ['missing', 'a backup']) {
       else cpSync(it.backup, it.store)
       const lines = [`restore ${it.backup} --generation 1`, 'store resume --generation 1']
 
-      Object.assign(it.env, disk.env)
+      const added = Object.entries(disk.env).filter(([name, value]) => process.env[name] !== value)
+      Object.assign(it.env, Object.fromEntries(added))
       disk.fail('enospc-write')
       for (const line of lines) assert.match(await it.run(line, 1), /is full/)
       disk.heal()
