@@ -1,11 +1,13 @@
 /**
  * Functions that `restore`, `store resume` and `store migrate` share. Everything here blocks.
  */
-import { chmodSync, copyFileSync } from 'node:fs'
+import { chmodSync, copyFileSync, existsSync } from 'node:fs'
 import type { Database } from 'better-sqlite3'
 import { maxSilenceMsOf } from '../../core/store/metadata.ts'
+import { DiskError } from '../../core/store/store.ts'
 import { MODE } from './file.ts'
 import { StoreFileError } from './file-errors.ts'
+import { walOf } from './wal.ts'
 
 /** Deletes all leases and the sealing key. The next start creates a new key. */
 export const END_LEASES = 'DELETE FROM leases; DELETE FROM sealing_key'
@@ -34,6 +36,17 @@ export function copyWritable(from: string, to: string): void {
 export function closeStore(db: Database): void {
   db.exec('UPDATE run SET clean = 1, complete = 1')
   db.close()
+}
+
+/**
+ * Call it before the main file of a closed draft becomes the store. If closing cannot move the
+ * `-wal` into the main file, SQLite reports nothing, and only leaves the `-wal` there.
+ */
+export function checkIsWhole(draft: string, store: string): void {
+  if (!existsSync(walOf(draft))) return
+  throw new DiskError(
+    `the disk of the store ${store} is full or has failed, so the new store was not written; free some space or check the disk, and repeat this command`,
+  )
 }
 
 /**

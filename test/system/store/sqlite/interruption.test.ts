@@ -212,4 +212,19 @@ describe('in SQLite', { skip: noFaultyDisk }, () => {
       }
     })
   }
+
+  test('a restore fails if the disk fills before the new store is whole, and can be repeated', async (t) => {
+    const folder = await temporaryFolder(t)
+    const [volume, backup] = [path.join(folder, 'volume'), path.join(folder, 'backup.db')]
+    await fill(path.join(folder, 'lost.db'), backup)
+    const args = [COMMAND, 'restore-generation', path.join(volume, STORE), backup]
+    // Each attempt starts from what the last one has left.
+    for (let n = 1; ; n++) {
+      disk.fail({ fullAfterFsync: n })
+      const { status, stderr } = spawnSync(process.execPath, args, { env: disk.env })
+      if (status === 0) break
+      assert.match(stderr.toString(), /disk of the store .* is full/, `sync ${n}`)
+    }
+    assert.equal(await start(volume, assertRefuses41), undefined)
+  })
 })
