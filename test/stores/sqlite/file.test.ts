@@ -1,10 +1,13 @@
 /** What the store's file must never claim: that it is new, or that it has all marks without its `-wal`. */
 import assert from 'node:assert/strict'
-import { copyFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, existsSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { closeComplete } from '../../../src/stores/sqlite/complete.ts'
 import { nameDraft, openFile } from '../../../src/stores/sqlite/file.ts'
+import { initializeFile } from '../../../src/stores/sqlite/initialize.ts'
+import { restore } from '../../../src/stores/sqlite/restore.ts'
+import { resumeFile } from '../../../src/stores/sqlite/resume.ts'
 import { temporaryFolder } from '../folder.ts'
 import { insert } from './tables.ts'
 
@@ -18,6 +21,20 @@ test('a new store does not replace one that another process has just created', (
   writeFileSync(path, 'with marks')
   assert.equal(nameDraft(draft, path), false)
   assert.equal(readFileSync(path, 'utf8'), 'with marks')
+})
+
+test("whatever creates a store says so if a link to a missing file is in the store's place", async () => {
+  const [backup, target, path] = [newPath(), newPath(), newPath()]
+  closeComplete(openFile(backup, true).db)
+  symlinkSync(target, path)
+  const [ignore, refusal] = [() => undefined, /is a link to .*, which is missing/]
+  const resume = () => resumeFile({ path, create: true, generation: 1n, silenceMs: 0 }, ignore)
+  assert.throws(() => openFile(path, true), refusal)
+  assert.throws(() => initializeFile(path), refusal)
+  await assert.rejects(restore(backup, path, 1n, 0, ignore), refusal)
+  await assert.rejects(resume(), refusal)
+  rmSync(path)
+  await resume()
 })
 
 test('the main file of a store in use is refused without its -wal, at every attempt', (t) => {
