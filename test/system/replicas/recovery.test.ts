@@ -143,7 +143,8 @@ async function restoreTwice(
   for (let round = 0; round < 2; round++) {
     await restore()
     const { status, stderr } = await resume(t, store)
-    assert.equal(status, 0, stderr)
+    // The backup has a token of that generation. Only the new sealing key stops its owner.
+    assert.equal(status, 1, stderr)
     replica = await join()
     const holder = await lease(replica, 17)
     assert.equal(holder.number, '1.1')
