@@ -9,12 +9,13 @@ import { reloadAll, setStage } from '../stage.ts'
 import { FAULT } from '../trace.ts'
 import type { Case } from './case.ts'
 import { ENFORCING } from './enforcing.ts'
+import { MIGRATION } from './migration.ts'
 import { OVERDUE } from './overdue.ts'
 import { RENAMING } from './renaming.ts'
 import { SESSIONS } from './sessions.ts'
 import { SETTLING } from './settling.ts'
 
-const CASES = { ...SETTLING, ...OVERDUE, ...ENFORCING, ...RENAMING, ...SESSIONS }
+const CASES = { ...SETTLING, ...OVERDUE, ...ENFORCING, ...RENAMING, ...SESSIONS, ...MIGRATION }
 
 export type CaseName = keyof typeof CASES
 
