@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { SqliteStore } from '../../../src/stores/sqlite/sqlite.ts'
+import { CLI } from '../../support/built.ts'
 import { command } from '../../support/cli/console.ts'
 import { stepsFor } from '../../support/cli/printed-steps.ts'
 import type { Operator } from '../../support/cli/recovering.ts'
@@ -30,7 +31,7 @@ const LOSSES = {
 async function waiting(t: TestContext, loss: keyof typeof LOSSES) {
   const it = await staged(t)
   await LOSSES[loss](it)
-  return { it, proxy: await it.start() }
+  return { it, proxy: await it.start(CLI, true) }
 }
 
 /** Sends the token 41 every 25 ms, during `recover` and until it is stale. Returns the statuses. */

@@ -89,9 +89,9 @@ export async function operate(t: TestContext, options: Options = {}) {
     return result.output
   }
 
-  async function start(cli = CLI): Promise<Started> {
+  async function start(cli = CLI, withoutStore = false): Promise<Started> {
     assert.equal(proxy, undefined, 'a proxy still runs')
-    return (proxy = await startProgram(t, url, { ...circumstances, cli }))
+    return (proxy = await startProgram(t, url, { ...circumstances, cli, withoutStore }))
   }
 
   async function stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {

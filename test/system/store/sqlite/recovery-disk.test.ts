@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { cpSync, rmSync } from 'node:fs'
 import { test } from 'node:test'
 import { staged } from '../../../cli/recovery/stores.ts'
+import { CLI } from '../../../support/built.ts'
 import { createFaultyDisk, noFaultyDisk } from '../../../support/faults/disk.ts'
 import { write } from '../../../support/harness.ts'
 
@@ -23,7 +24,7 @@ for (const state of ['missing', 'a backup']) {
       disk.fail('enospc-write')
       for (const line of lines) assert.match(await it.run(line, 1), /is full/)
       disk.heal()
-      const { port } = await it.start()
+      const { port } = await it.start(CLI, true)
       assert.equal((await write(port, 41)).status, 503)
       await it.run(`restore ${it.backup} --generation 1`)
       await it.assertFences('42', '1.43')
