@@ -51,6 +51,7 @@ export function changeFormat(db: Database, change: Partial<Format>): void {
 
 /** Positions in the file's header (https://sqlite.org/fileformat2.html). */
 const [VERSION_AT, APPLICATION_AT, HEADER_BYTES] = [60, 68, 100]
+const MAGIC = 'SQLite format 3\0'
 
 /**
  * Reads the format from the main file, without a lock or a change. The `-wal` may have a newer one.
@@ -58,17 +59,29 @@ const [VERSION_AT, APPLICATION_AT, HEADER_BYTES] = [60, 68, 100]
  * have the file open, because it would lose its lock.
  */
 export function peekFormat(path: string): Format | undefined {
+  const header = peekHeader(path)
+  if (header?.readUInt32BE(APPLICATION_AT) !== APPLICATION_ID) return undefined
+  return formatOf(header.readUInt32BE(VERSION_AT))
+}
+
+/** Whether the file is another program's SQLite database. It is read as in `peekFormat`. */
+export function isForeign(path: string): boolean {
+  const header = peekHeader(path)
+  if (header?.toString('latin1').startsWith(MAGIC) !== true) return false
+  return header.readUInt32BE(APPLICATION_AT) !== APPLICATION_ID
+}
+
+function peekHeader(path: string): Buffer | undefined {
   const header = Buffer.alloc(HEADER_BYTES)
   try {
     // Opening a pipe would block.
     if (!statSync(path).isFile()) return undefined
     withFile(path, 'r', (fd) => readSync(fd, header, { position: 0 }))
+    return header
   } catch {
     // Opening the store reports the cause.
     return undefined
   }
-  if (header.readUInt32BE(APPLICATION_AT) !== APPLICATION_ID) return undefined
-  return formatOf(header.readUInt32BE(VERSION_AT))
 }
 
 /**

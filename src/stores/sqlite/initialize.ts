@@ -5,7 +5,7 @@ import { STORE_FILE } from '../../config/volume.ts'
 import { locateStore } from '../migrations/sqlite/location.ts'
 import { createFile, openErrorOf } from './file.ts'
 import { onlyCopy } from './file-errors.ts'
-import { peekFormat } from './format.ts'
+import { isForeign, peekFormat } from './format.ts'
 import { walOf } from './wal.ts'
 
 /**
@@ -16,7 +16,9 @@ export function initializeFile(configured: string): { readonly existing?: string
   const { path, root } = locateStore(configured)
   const copy = peekFormat(path)?.copy
   if (copy !== undefined) throw onlyCopy(copy, resolve(path))
-  const stores = root === undefined ? [path] : [path, join(root, STORE_FILE)]
+  const former = root === undefined ? undefined : join(root, STORE_FILE)
+  // The API may share the volume, and have a database of that name.
+  const stores = former === undefined || isForeign(former) ? [path] : [path, former]
   const existing = stores.flatMap((store) => [store, walOf(store)]).find((file) => existsSync(file))
   if (existing !== undefined) return { existing: resolve(existing) }
   try {

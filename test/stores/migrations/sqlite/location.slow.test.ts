@@ -6,6 +6,7 @@ import { afterEach, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import Database from 'better-sqlite3'
 import { retain } from '../../../../src/base/sqlite-objects.ts'
+import { initializeFile } from '../../../../src/stores/sqlite/initialize.ts'
 import { restore } from '../../../../src/stores/sqlite/restore.ts'
 import type { Token } from '../../../../src/base/token.ts'
 import { storesHere, type OpenFile } from '../../file.ts'
@@ -150,6 +151,15 @@ test("another program's database in the volume root is not merged or changed", a
   const before = readFileSync(former)
   assert.equal((await open(path)).created, true)
   assert.deepEqual(readFileSync(former), before)
+})
+
+test("store init takes a store in the volume root for one, but not another program's database", async () => {
+  const used = await volume(marks({ a: 1n }))
+  assert.deepEqual(initializeFile(used.path), { existing: used.former })
+  const { former, path } = await volume()
+  retain(new Database(former)).exec('CREATE TABLE posts (id)').close()
+  assert.deepEqual(initializeFile(path), {})
+  assert.equal((await open(path)).created, false)
 })
 
 test("a proxy that mounts the whole volume also gets the marks of the store in the sidecar's folder", async () => {
