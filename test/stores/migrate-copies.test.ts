@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import type { SharedStore } from '../../src/core/store/store.ts'
+import { CommandSession } from '../../src/stores/command-session.ts'
 import type { Recovery } from '../../src/stores/lock-out.ts'
 import { migrate } from '../../src/stores/migrate.ts'
 import { peekFormat } from '../../src/stores/sqlite/format.ts'
@@ -96,4 +97,18 @@ test('a migration refuses a generation that its target has had, except from its 
   await fill(to, { '/b': '2.7' })
   await assert.rejects(run(backup, to, 2n), /NOT LOCKED OUT/)
   assert.deepEqual((await to.inspect()).sessions, [])
+})
+
+test("a migration of a backup waits for the settle time of the backup's run, even if that run was idle", async (t) => {
+  const folder = await temporaryFolder(t)
+  const backup = path.join(folder, 'backup.db')
+  const store = await SqliteStore.open({ path: path.join(folder, 'fence.db'), create: true }, QUIET)
+  const run = new CommandSession(store, 'a proxy', 150)
+  await run.begin()
+  await run.commit({ metadata: run.about })
+  await store.backup(backup).finally(() => store.close())
+  const [source, messages] = [await openSource(backup, QUIET), [] as string[]]
+  t.after(() => source.close())
+  await migrate(source.store, new MemoryStore(), 10, (message) => messages.push(message), 1n)
+  assert.match(messages[0] ?? '', /get 150ms to end/)
 })
