@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import {
   chmodSync,
   copyFileSync,
+  existsSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -185,7 +186,7 @@ describe('a restored store', () => {
     const said: string[] = []
     const since = performance.now()
     const restoring = restore(backup, path, 'current', 300, (message) => said.push(message))
-    await assert.rejects(open(path, { create: false }), /there is no store/)
+    assert.ok(!existsSync(path), 'a waiting proxy must find no store yet')
     await restoring
     assert.ok(performance.now() - since >= 299)
     assert.match(said.join(), /is missing; waits 300ms, until its last writes have settled/)
