@@ -81,7 +81,7 @@ test('a migration of a backup sets the generation, also when repeated without it
   assert.ok(readFileSync(backup).equals(before))
 })
 
-test('a migration refuses a generation that its source has tokens of', async (t) => {
+test('a migration refuses a generation that its source has tokens of', async () => {
   const [from, to] = [new MemoryStore(), new MemoryStore()]
   await fill(from, { '/a': '1.7' })
   await assert.rejects(migrate(from, to, 0, ignore, 1n), /NOT LOCKED OUT/)
