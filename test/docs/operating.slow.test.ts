@@ -175,7 +175,7 @@ test('a move of the store', async (t) => {
     }
     return run(command)
   })
-  await assert.rejects(run('fencing-proxy reset /jobs/17 40 --yes --config fencing.yaml'), {
+  await assert.rejects(run('fencing-proxy reset /jobs/17 40 --yes --data data'), {
     stdout: /there is no store/,
   })
 })

@@ -65,7 +65,7 @@ test('the commands of a store error work as printed, whatever characters the pat
   LOSSES['lost-wal'](it)
   const error = await it.failToStart()
   assert.ok(!error.includes('\u001b'), error)
-  await it.follow(error, { cases: LOCK_OUT })
+  await it.follow(error, { cases: LOCK_OUT, backup: it.backup })
   await it.assertFences('42', '1.43')
 })
 

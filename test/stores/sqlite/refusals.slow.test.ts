@@ -111,7 +111,7 @@ describe('an SQLite store does not open, and says why', () => {
 
   test('a missing SQLite store does not open with create: false', async () => {
     const path = newPath()
-    await refuses(path, [/there is no store/, /store\.create/], false)
+    await refuses(path, [/there is no store/, /store init/], false)
     assert.equal(existsSync(path), false)
   })
 

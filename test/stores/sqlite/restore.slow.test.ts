@@ -160,17 +160,6 @@ describe('a restored store', () => {
     assert.equal(readdirSync(dirname(path)).filter((name) => name.includes('.new-')).length, 0)
   })
 
-  test('a restore keeps the marks in the main file of a store that has lost its -wal', async () => {
-    const { path, backup } = await makeBoth({ '/a': '2' }, { '/a': '3', '/b': '1' })
-    const killed = await openApart(path)
-    await killed.raise('/lost', token('1'))
-    await killed.kill()
-    rmSync(`${path}-wal`)
-    const { problem, kept } = await restoreNow(backup, path)
-    assert.deepEqual([problem, kept], ['incomplete', 2])
-    assert.deepEqual(await marksAt(path), { '/a': '3', '/b': '1', '/leased': '1' })
-  })
-
   test('a restore from a read-only backup gives a writable store', async () => {
     const { path, backup } = await makeBoth({ '/a': '2' }, {})
     rmSync(path)

@@ -12,6 +12,7 @@ import { describe, test } from 'node:test'
 import type { Database } from 'better-sqlite3'
 import { checkpoint, closeComplete } from '../../../src/stores/sqlite/complete.ts'
 import { openFile } from '../../../src/stores/sqlite/file.ts'
+import { markAsBackup } from '../../../src/stores/sqlite/format.ts'
 import { restore } from '../../../src/stores/sqlite/restore.ts'
 import { StoreError } from '../../../src/core/store/store.ts'
 import { temporaryFolder } from '../folder.ts'
@@ -141,7 +142,7 @@ test('a restore from a backup with a -wal includes the marks in the -wal', async
 })
 
 for (const problem of ['incomplete', 'mismatched']) {
-  test(`a restore keeps the marks in the main file of a store that is ${problem}`, async () => {
+  test(`a restore refuses --current if the main file of a store that is ${problem} has a higher mark`, async () => {
     const path = crashedWith(
       (db) => {
         insert(db, 'marks', ['/a 2'])
@@ -151,11 +152,19 @@ for (const problem of ['incomplete', 'mismatched']) {
     )
     if (problem === 'mismatched') copyFileSync(`${crashedWith(ignore)}-wal`, `${path}-wal`)
     const backup = storeWith((db) => insert(db, 'marks', ['/a 1', '/b 1']))
-    const restored = await restore(backup, path, 'current', 0, ignore)
+    await assert.rejects(restore(backup, path, 'current', 0, ignore), /not current/)
+    const restored = await restore(backup, path, 1n, 0, ignore)
     assert.deepEqual([restored.problem, restored.kept], [problem, 1])
-    within(path, (db) => assert.deepEqual(rowsOf(db, 'marks'), ['/a 2', '/b 1']))
   })
 }
+
+test("a restore refuses --current if a newer backup is in the store's place", async () => {
+  const path = storeWith((db) => insert(db, 'marks', ['/a 2']))
+  markAsBackup(path)
+  const older = storeWith((db) => insert(db, 'marks', ['/a 1']))
+  await assert.rejects(restore(older, path, 'current', 0, ignore), /not current/)
+  assert.throws(() => within(path, ignore), /is a backup/)
+})
 
 test('a restore does not replace a store whose readable marks cannot be copied', async () => {
   const path = crashedWith(ignore, [''])

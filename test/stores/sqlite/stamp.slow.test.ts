@@ -135,12 +135,12 @@ describe('a store is refused, and no file changes,', () => {
 })
 
 describe('a store with a -wal that does not belong to it', () => {
-  test('a restore keeps the marks in the main file of a store with a mismatched -wal', async () => {
+  test('a restore finds the marks in the main file of a store with a mismatched -wal', async () => {
     const path = storeOf(run.stopped47, run.running41.wal)
     const { problem, kept, aside } = await restore(
       storeOf(run.backup42),
       path,
-      'current',
+      1n,
       0,
       () => undefined,
     )
@@ -148,7 +148,7 @@ describe('a store with a -wal that does not belong to it', () => {
     const main = Buffer.from(run.stopped47)
     main.writeUInt32BE(8, 60) // The format version of a backup.
     assert.deepEqual(filesOf(aside ?? ''), { main, wal: run.running41.wal })
-    await assertOpensWith(path, '47')
+    await assertOpensWith(path, '1.0')
   })
 
   test('a restore refuses a backup with a mismatched -wal', async () => {

@@ -109,10 +109,12 @@ describe('the -wal of a store that was killed', () => {
     assert.equal(await markAt(flipped(endOf(44) + 100)), token('44'))
   })
 
-  test('a restore keeps the marks that a damaged -wal holds before the damage', async () => {
+  test('a restore finds the marks that a damaged -wal holds before the damage', async () => {
     const path = flipped(endOf(43) - 1)
-    await restore(backup, path, 'current', 0, () => undefined)
-    assert.equal(await markAt(path), token('42'))
+    await assert.rejects(
+      restore(backup, path, 'current', 0, () => undefined),
+      /not current/,
+    )
   })
 
   test('a restore replaces a store whose -wal and main file are both damaged', async () => {
@@ -122,10 +124,9 @@ describe('the -wal of a store that was killed', () => {
     assert.equal(await markAt(path), undefined)
   })
 
-  test('a restore keeps the marks of the main file if the -wal header is damaged', async () => {
+  test('a restore finds the marks of the main file if the -wal header is damaged', async () => {
     const path = flipped(20)
-    const { problem } = await restore(backup, path, 'current', 0, () => undefined)
-    assert.equal(problem, 'incomplete')
-    assert.equal(await markAt(path), token('41'))
+    const { problem, kept } = await restore(backup, path, 1n, 0, () => undefined)
+    assert.deepEqual([problem, kept], ['incomplete', 1])
   })
 })

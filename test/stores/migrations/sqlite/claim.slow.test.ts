@@ -68,7 +68,11 @@ for (const [name, podOfSample] of Object.entries({
 test("no store is created while another process uses the one in the claim's root", async (t) => {
   const { root, folder, env } = await claimOf(t, injected(), IN_ROOT)
   const other = await SqliteStore.open({ path: join(root, 'fence.db'), create: false }, QUIET)
-  const early = await runProgram(t, (await startUpstream(t)).url, { folder, env })
+  const early = await runProgram(t, (await startUpstream(t)).url, {
+    folder,
+    env,
+    withoutStore: true,
+  })
   const { code } = await early.ended
   await other.close()
   assert.equal(code, 1)
