@@ -32,6 +32,13 @@ export class OpenFile extends Replica {
   }
 }
 
+interface Options {
+  readonly create?: boolean
+  readonly events?: typeof QUIET
+  readonly about?: string
+  readonly opener?: Opener
+}
+
 /** Opens SQLite stores in this process. What a failed test leaves open is closed after it. */
 export function storesHere() {
   const opened: OpenFile[] = []
@@ -40,7 +47,7 @@ export function storesHere() {
   })
   return async (
     path: string,
-    { create = true, events = QUIET, about = 'about', opener = 'command' as Opener } = {},
+    { create = true, events = QUIET, about = 'about', opener = 'command' }: Options = {},
   ): Promise<OpenFile> => {
     const file = new OpenFile(await SqliteStore.open({ path, create, opener }, events))
     opened.push(file)

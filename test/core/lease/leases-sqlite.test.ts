@@ -16,7 +16,11 @@ async function sqlite(t: TestContext): Promise<{ open(): Promise<Store> }> {
   t.after(() => Promise.all(opened.map((store) => store.close())))
   return {
     async open() {
-      const file = { type: 'sqlite', path: path.join(folder, 'fence.db'), create: 'always' } as const
+      const file = {
+        type: 'sqlite',
+        path: path.join(folder, 'fence.db'),
+        create: 'always',
+      } as const
       const { store } = await openStore(file, QUIET)
       opened.push(store)
       return store

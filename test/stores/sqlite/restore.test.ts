@@ -163,7 +163,7 @@ test("a restore refuses --current if a newer backup is in the store's place", as
   markAsBackup(path)
   const older = storeWith((db) => insert(db, 'marks', ['/a 1']))
   await assert.rejects(restore(older, path, 'current', 0, ignore), /not current/)
-  assert.throws(() => within(path, ignore), /is a backup/)
+  assert.throws(() => openFile(path, false), /is a backup/)
 })
 
 test('a restore does not replace a store whose readable marks cannot be copied', async () => {

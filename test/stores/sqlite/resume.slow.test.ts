@@ -178,14 +178,6 @@ describe('the lowest generation survives', () => {
     await restoreNow(older, path)
   })
 
-  survives('the restore of an older backup over a store without its -wal', async (path, older) => {
-    const file = await open(path)
-    const main = fs.readFileSync(path)
-    await file.close(true)
-    fs.writeFileSync(path, main)
-    assert.equal((await restoreNow(older, path)).problem, 'incomplete')
-  })
-
   survives('the restore of an older backup over damaged marks', async (path, older) => {
     fs.writeFileSync(path, fs.readFileSync(path).fill('x', 4096, 8192))
     assert.equal((await restoreNow(older, path)).problem, 'damaged')

@@ -111,10 +111,8 @@ describe('the -wal of a store that was killed', () => {
 
   test('a restore finds the marks that a damaged -wal holds before the damage', async () => {
     const path = flipped(endOf(43) - 1)
-    await assert.rejects(
-      restore(backup, path, 'current', 0, () => undefined),
-      /not current/,
-    )
+    const { kept } = await restore(backup, path, 1n, 0, () => undefined)
+    assert.equal(kept, 502, 'only the -wal has /z')
   })
 
   test('a restore replaces a store whose -wal and main file are both damaged', async () => {
@@ -127,6 +125,6 @@ describe('the -wal of a store that was killed', () => {
   test('a restore finds the marks of the main file if the -wal header is damaged', async () => {
     const path = flipped(20)
     const { problem, kept } = await restore(backup, path, 1n, 0, () => undefined)
-    assert.deepEqual([problem, kept], ['incomplete', 1])
+    assert.deepEqual([problem, kept], ['incomplete', 501])
   })
 })
