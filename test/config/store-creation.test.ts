@@ -41,7 +41,7 @@ test('store.create: true is an error that names the upgrade step, in any spellin
 test('store.createUntil counts only in the 24 hours before its time, and an earlier start is warned', () => {
   const stores = STORES.flatMap((store) => [
     storeOf(`${store}, createUntil: ${UNTIL}`),
-    storeOf(store, { FENCING_PROXY_STORE_CREATE_UNTIL: '2027-01-31T19:00:00+01:00' }),
+    storeOf(store, { FENCING_PROXY_STORE_CREATE_UNTIL: '2027-01-31T19:00:00+01:00\r' }),
   ])
   for (const store of stores) {
     const judge = (leftMs: number) => {

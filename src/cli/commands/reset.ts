@@ -63,7 +63,7 @@ async function runReset(
   }
   const loaded = loadStoreSettings(host, flags.config, flags.data)
   if (loaded === undefined) return
-  const config = withInstalledData(loaded)
+  const config = withInstalledData(loaded, flags.data)
   try {
     const from = await withStore(config.store, host.say, (store) =>
       resetAndRecord(host, config, store, scope, to),

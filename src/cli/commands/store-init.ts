@@ -18,9 +18,13 @@ interface Host {
   fail(kind: 'failed', message: string | Explanation): void
 }
 
-export async function runInit(host: Host, config: Config, hasDataFlag: boolean): Promise<void> {
+export async function runInit(
+  host: Host,
+  config: Config,
+  dataFlag: string | undefined,
+): Promise<void> {
   try {
-    const { store, data } = hasDataFlag ? config : withCertainData(config)
+    const { store, data } = withCertainData(config, dataFlag)
     if (store.type === 'sqlite') await initializeSqlite(store.path, data)
     else await initializeShared(store, (message) => host.say(message))
     host.say(`created the store ${nameOfStore(store)}`)
@@ -35,8 +39,8 @@ export async function runInit(host: Host, config: Config, hasDataFlag: boolean):
  * wrong guess could replace the service's lost store with an empty one. The image leaves no doubt,
  * because it works in the installed directory.
  */
-function withCertainData(config: Config): Config {
-  const installed = withInstalledData(config)
+function withCertainData(config: Config, dataFlag: string | undefined): Config {
+  const installed = withInstalledData(config, dataFlag)
   if (installed.store === config.store) return config
   if (process.cwd() === INSTALLED_DATA) return installed
   throw new CommandError({

@@ -12,12 +12,12 @@ import { skipReason } from '../../support/needs.ts'
 const canMount = spawnSync('unshare', ['-rm', 'mount', '--bind', tmpdir(), '/var/lib']).status === 0
 const skip = skipReason(!canMount && 'unshare cannot mount a folder here')
 
-/** Runs the command in `directory`. `stores` has the paths of all stores below `/var/lib`. */
-async function init(t: TestContext, directory: string, ...flags: string[]) {
+/** Runs a subcommand of `store` in `directory`. `stores` has the paths of all stores below `/var/lib`. */
+async function run(t: TestContext, directory: string, ...args: string[]) {
   const lib = await temporaryFolder(t)
   for (const name of ['fencing-proxy', 'trial']) await mkdir(path.join(lib, name))
   const script = `mount --bind "$0" /var/lib && cd /var/lib/${directory} && exec "$@"`
-  const command = [process.execPath, CLI, 'store', 'init', ...flags]
+  const command = [process.execPath, CLI, 'store', ...args]
   const { status, stderr } = spawnSync('unshare', ['-rm', 'sh', '-c', script, lib, ...command], {
     encoding: 'utf8',
   })
@@ -27,15 +27,21 @@ async function init(t: TestContext, directory: string, ...flags: string[]) {
 
 describe('store init beside the directory of the service', { skip }, () => {
   test('creates nothing without --data, and each advised flag works', async (t) => {
-    const { status, stderr, stores } = await init(t, 'trial')
+    const { status, stderr, stores } = await run(t, 'trial', 'init')
     assert.deepEqual([status, stores], [1, []], stderr)
     const created = []
     for (const [, data = ''] of stderr.matchAll(/--data (\S+)\.$/gm))
-      created.push((await init(t, 'trial', '--data', data)).stores)
+      created.push((await run(t, 'trial', 'init', '--data', data)).stores)
     assert.deepEqual(created, [['trial/data/fence.db'], ['fencing-proxy/fence.db']])
   })
 
   test("needs no --data in the image's working directory", async (t) => {
-    assert.deepEqual((await init(t, 'fencing-proxy')).stores, ['fencing-proxy/fence.db'])
+    assert.deepEqual((await run(t, 'fencing-proxy', 'init')).stores, ['fencing-proxy/fence.db'])
   })
+})
+
+test("store resume --data data leaves the service's directory alone", { skip }, async (t) => {
+  const { stderr, stores } = await run(t, 'trial', 'resume', '--generation', '1', '--data', 'data')
+  assert.match(stderr, /no folder for it/)
+  assert.deepEqual(stores, [])
 })

@@ -197,6 +197,7 @@ const COMMANDS: Readonly<Record<string, Scenario>> = {
   async 'store resume'(store) {
     const replica = await join(store, '{"sessionTtlMs":0,"silenceMs":1}')
     await replica.raise('/a', token('41'))
+    await replica.raise('/leased', token('1.0'))
     // The generation does not supersede this lease, so the resume has to delete it.
     const lease = { ...terms('id'), grantedAt: 0, renewedAt: 0 }
     await replica.commit({ leasePuts: [{ ...lease, scope: '/leased', token: token('1.0') }] })
