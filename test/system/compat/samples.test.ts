@@ -18,7 +18,7 @@ import { isInstalled, PATH } from '../../support/docs/recipe.ts'
 const DELETED = ['legacy']
 
 /** The settings whose defaults have changed, each with a step in the changelog. */
-const NEW_DEFAULTS = ['buffer', 'takeoverTimeout']
+const NEW_DEFAULTS = ['buffer', 'takeoverTimeout', 'create']
 
 const TARGETS = [
   '/jobs',
@@ -81,6 +81,15 @@ async function assertWorks(t: TestContext, [command = '', ...args]: string[], so
 
 const settingsIn = (text: string) => parse(text) as { fence?: { settleAfter?: number[] } }
 
+/** Takes the changelog's step for `store.create: true`, in a copy of the sample. */
+async function withoutCreate(t: TestContext, file: string): Promise<string> {
+  const text = read(file).replace(/^ +create: true\n/m, '')
+  if (text === read(file)) return file
+  const copy = path.join(await temporaryFolder(t), path.basename(file))
+  writeFileSync(copy, text)
+  return copy
+}
+
 function assertMeansTheSame(file: string, cli: string): void {
   const isUnset = (key: string) => !new RegExp(`^[^#\\n]*\\b${key}:`, 'm').test(read(file))
   // The changelog's step, without which a sample with a shared store is refused.
@@ -127,7 +136,8 @@ describe('the samples of the last release', { skip: lackingHistory() }, async ()
   const root = path.join(cli, '../..')
 
   for (const file of filesIn(`${root}/config`, '.yaml'))
-    test(`${path.relative(root, file)} means the same`, () => assertMeansTheSame(file, cli))
+    test(`${path.relative(root, file)} means the same`, async (t) =>
+      assertMeansTheSame(await withoutCreate(t, file), cli))
 
   for (const file of filesIn(`${root}/deploy/kubernetes`, '.yaml')) {
     test(`${path.relative(root, file)} is injected, and passes the check`, () =>
