@@ -32,8 +32,9 @@ function setUp() {
     const folder = await temporaryFolder(t)
     const store = { path: path.join(folder, 'faulty', 'fence.db') }
     mkdirSync(path.dirname(store.path))
-    const settings = { store, ...differing }
-    const run = () => runProgram(t, upstream.url, { folder, settings, env: disk.env })
+    const settings = { ...differing, store: { ...store, ...differing.store } } as Settings
+    const withoutStore = differing.store !== undefined
+    const run = () => runProgram(t, upstream.url, { folder, settings, env: disk.env, withoutStore })
     const start = async () => whenStarted(await run())
     const forwarded = () => upstream.seen.map(({ headers }) => headers['fencing-token'])
     return { forwarded, run, start, file: store.path }
@@ -174,7 +175,7 @@ describe('a faulty disk', { skip: noFaultyDisk, concurrency: 2 }, () => {
 
   test('a new store on a full disk ends the proxy: there is nothing yet that it could go on with', async (t) => {
     const { disk, open } = setUp()
-    const { run } = await open(t)
+    const { run } = await open(t, { store: { create: 'always' } })
     disk.fail('enospc-write')
     const program = await run()
     assert.deepEqual(await program.ended, { code: 1, signal: null })
