@@ -57,7 +57,8 @@ test('any valid configuration stays the same when it is printed and loaded again
         path: fc
           .string({ minLength: 1, unit: 'grapheme' })
           .filter((path) => path.trim() !== '' && findUnexpanded(path) === undefined),
-        create: maybe(fc.boolean()),
+        create: maybe(fc.constantFrom(false, 'always')),
+        createUntil: maybe(fc.constant('2020-01-31T18:00:00+01:00')),
       }),
     ),
     fence: maybe(fc.record({ settle: maybe(durations), maxWaiting: maybe(fc.nat(1_000_000)) })),

@@ -9,6 +9,10 @@ import { test, type TestContext } from 'node:test'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { hasRemedy, remedyFor } from '../../../src/diagnostics/remedies/remedies.ts'
 import type { Overview } from '../../../src/diagnostics/views.ts'
+import { quoted } from '../../../src/base/shell.ts'
+import { openFile } from '../../../src/stores/sqlite/file.ts'
+import { changeFormat } from '../../../src/stores/sqlite/format.ts'
+import { closeStore } from '../../../src/stores/sqlite/offline.ts'
 import { getJson } from '../../support/admin/ask.ts'
 import { command } from '../../support/cli/console.ts'
 import { historyWritten, stop } from '../../support/cli/operator.ts'
@@ -94,11 +98,11 @@ async function deploy(t: TestContext, changes: Partial<FileSettings> = {}) {
       return (await command(['status', ...flags, '--config', running.file])).output
     },
 
-    async restart(meanwhile?: () => Promise<unknown>) {
+    async restart(meanwhile?: () => unknown, withoutStore = false) {
       await historyWritten(running)
       await stop(running)
       await meanwhile?.()
-      running = await startProgram(t, api.url, { folder, settings })
+      running = await startProgram(t, api.url, { folder, settings, withoutStore })
     },
 
     async expectAllWell() {
@@ -121,6 +125,54 @@ staging('lost marks: store resume', RESUMED, async (t, terminal) => {
   assert.equal(await proxy.send('1.43'), 200)
   await proxy.expectAllWell()
 })
+
+type Deployed = Awaited<ReturnType<typeof deploy>>
+
+/** The proxy that has waited for a store finds the new one by itself. */
+async function assertFences(proxy: Deployed, stale: string, current: string): Promise<void> {
+  await until(async () => (await proxy.send(current)) === 200)
+  assert.equal(await proxy.send(stale), 409)
+}
+
+staging(
+  'no store: store init, and later store resume',
+  { causes: ['no_store'] },
+  async (t, terminal) => {
+    const proxy = await deploy(t)
+    const loseStore = async () => {
+      await proxy.restart(() => rm(path.join(proxy.folder, 'fence.db')), true)
+      return proxy.status('store_failing')
+    }
+    await terminal.type(printed(await loseStore(), 'store init'))
+    await assertFences(proxy, '41', '42')
+    await terminal.type(printed(await loseStore(), 'store resume').replace(/N$/, '1'))
+    await assertFences(proxy, '43', '1.1')
+  },
+)
+
+for (const copy of ['backup', 'migrated'] as const) {
+  staging(
+    `a ${copy} file: restore, and later store resume`,
+    { causes: [copy] },
+    async (t, terminal) => {
+      const proxy = await deploy(t)
+      await proxy.send(42)
+      const file = path.join(proxy.folder, 'fence.db')
+      const markFile = async () => {
+        await proxy.restart(() => {
+          const { db } = openFile(file, false)
+          changeFormat(db, { copy })
+          closeStore(db)
+        })
+        return proxy.status('store_failing')
+      }
+      await terminal.type(printed(await markFile(), 'restore').replace('FILE', quoted(file)))
+      await assertFences(proxy, '41', '43')
+      await terminal.type(printed(await markFile(), 'store resume').replace(/N$/, '1'))
+      await assertFences(proxy, '44', '1.1')
+    },
+  )
+}
 
 async function withWrongMark(t: TestContext) {
   const proxy = await deploy(t)

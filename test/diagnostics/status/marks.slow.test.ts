@@ -4,6 +4,9 @@ import { execFile } from 'node:child_process'
 import { rename } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { test, type TestContext } from 'node:test'
+import Database from 'better-sqlite3'
+import { retain } from '../../../src/base/sqlite-objects.ts'
+import { SCHEMA_VERSION } from '../../../src/stores/sqlite/format.ts'
 import { groupScopes } from '../../../src/diagnostics/diagnosis/summary.ts'
 import { CLI } from '../../support/built.ts'
 import { HOUR, stage, type Stage } from '../../support/diagnostics/stage.ts'
@@ -187,6 +190,10 @@ test('a late write is still reported after a loss has lowered the mark', async (
   await send(it, [150])
   it.pass(2 * HOUR)
   await send(it, [150, 100])
+  // A backup of 1.0.4 has no marker, and neither has a snapshot.
+  retain(new Database(`${it.data}/backup.db`))
+    .exec(`PRAGMA user_version = ${SCHEMA_VERSION}`)
+    .close()
   await it.restart(undefined, undefined, () =>
     rename(`${it.data}/backup.db`, `${it.data}/fence.db`),
   )
