@@ -23,7 +23,8 @@ export async function startAndUninstall(
 ): Promise<Started> {
   const root = await temporaryFolder(t)
   for (const name of FILES) await cp(name, path.join(root, name), { recursive: true })
-  const program = await startProgram(t, url, { ...options, cli: path.join(root, 'dist/cli.js') })
+  const command = [process.execPath, path.join(root, 'dist/cli.js')]
+  const program = await startProgram(t, url, { ...options, command })
   await until(() => existsSync(path.join(options.folder, 'history.db')), 'the history has started')
   await rm(root, { recursive: true })
   return program

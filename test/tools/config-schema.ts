@@ -13,6 +13,8 @@ export function configSchema(): Schema {
     io: 'input',
     target: 'draft-7',
     override({ zodSchema, jsonSchema }) {
+      // A time also has a pattern. Ajv knows no format without a plugin, and would refuse the schema.
+      if (jsonSchema.format === 'date-time') delete jsonSchema.format
       // A port or a number of bytes needs no quotes.
       if (!(zodSchema instanceof z.ZodCodec)) return
       if (['20000', '2000000'].some((text) => zodSchema.safeParse(text).success))
