@@ -2,11 +2,12 @@ import tseslint from 'typescript-eslint'
 import { rules as importRules } from './.ci/import-rules.js'
 
 const CORE = ['core/store', 'core/fence', 'core/routing', 'core/lease', 'core/proxy']
-const BELOW_ADMIN = [...CORE, 'stores', 'diagnostics', 'telemetry', 'http', 'config']
+const TOOLS = ['tools/run', 'tools/openapi', 'tools/kubernetes']
+const BELOW_ADMIN = [...CORE, 'stores', 'evidence', 'explain', 'telemetry', 'http', 'config']
 
 /**
- * The folders of `src`, and the others that each may import. All but `client` may also import `base`. The core imports
- * no store driver, no diagnostics, no telemetry and no tool.
+ * The folders of `src`, and the others that each may import. Any folder but `base` and `client` may also import `model`
+ * and `base`. The core imports no store driver, no diagnostics, no telemetry and no tool.
  */
 const MAY_IMPORT = {
   'core/store': [],
@@ -15,21 +16,24 @@ const MAY_IMPORT = {
   'core/lease': ['core/store', 'core/fence', 'core/routing', 'http'],
   'core/proxy': ['core/fence', 'core/routing', 'http', 'config'],
   stores: ['core/store', 'config'],
-  diagnostics: [...CORE, 'http', 'config'],
-  telemetry: [...CORE, 'diagnostics', 'http', 'config'],
+  evidence: [...CORE, 'http', 'config'],
+  explain: ['core/fence', 'core/routing', 'evidence', 'http', 'config'],
+  page: ['evidence', 'explain'],
+  telemetry: [...CORE, 'evidence', 'explain', 'http', 'config'],
   admin: BELOW_ADMIN,
   server: [...BELOW_ADMIN, 'admin'],
-  openapi: ['core/routing', 'http', 'config'],
-  run: ['client', 'http'],
-  kubernetes: ['http', 'config'],
-  cli: [...BELOW_ADMIN, 'admin', 'server', 'openapi', 'run', 'kubernetes', 'client'],
+  'tools/run': ['client', 'http'],
+  'tools/openapi': ['core/routing', 'http', 'config'],
+  'tools/kubernetes': ['http', 'config'],
+  cli: [...BELOW_ADMIN, 'admin', 'server', ...TOOLS, 'client'],
   http: [],
   config: [],
+  model: [],
   base: ['client'],
   client: [],
 }
 
-/** The packages that only the stores, the diagnostics or the telemetry may use. */
+/** The packages that only the stores, the evidence or the telemetry may use. */
 const NOT_IN_CORE = ['better-sqlite3', 'pg', '@connectrpc/*', 'prom-client', '@opentelemetry/*']
 
 const LITERAL = ':matches(ArrayExpression, ObjectExpression)'
@@ -98,8 +102,8 @@ export default tseslint.config(
   },
   {
     // The page runs in browsers.
-    files: ['src/diagnostics/ui/**/*.{ts,tsx}'],
-    languageOptions: { parserOptions: { project: './src/diagnostics/ui/tsconfig.json' } },
+    files: ['src/page/**/*.{ts,tsx}'],
+    languageOptions: { parserOptions: { project: './src/page/tsconfig.json' } },
   },
   {
     // node:test's describe/test return promises that the runner itself awaits.

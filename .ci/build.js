@@ -41,11 +41,11 @@ const SETTINGS = [
   'tsconfig.json',
   'test/tsconfig.json',
   'src/client/tsconfig.json',
-  'src/diagnostics/ui/tsconfig.json',
+  'src/page/tsconfig.json',
 ]
 
 /** The entry points of the threads, each of which is bundled. */
-const THREADS = ['src/stores/sqlite/worker.ts', 'src/diagnostics/history/worker.ts']
+const THREADS = ['src/stores/sqlite/worker.ts', 'src/evidence/history/worker.ts']
 
 /** The tests get this in place of fast-check, so that they try the same cases in each run. */
 const SEEDED_FAST_CHECK = `
@@ -138,9 +138,7 @@ async function buildTests() {
 }
 
 function isModule(file) {
-  return (
-    /(?<!\.d)\.ts$/.test(file) && !THREADS.includes(file) && !file.startsWith('src/diagnostics/ui/')
-  )
+  return /(?<!\.d)\.ts$/.test(file) && !THREADS.includes(file) && !file.startsWith('src/page/')
 }
 
 async function compileModules(files) {
@@ -189,7 +187,7 @@ async function bundlePage() {
   const release = await import('../deploy/release/bundle.js')
   await remove('build/src/page')
   const { metafile } = await release.bundlePage('build/src/page')
-  return [...Object.keys(metafile.inputs), ...Object.keys(changeTimes(['src/diagnostics/ui']))]
+  return [...Object.keys(metafile.inputs), ...Object.keys(changeTimes(['src/page']))]
 }
 
 async function bundleFastCheck() {

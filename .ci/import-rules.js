@@ -7,10 +7,10 @@ const SRC = path.resolve(import.meta.dirname, '../src')
 
 const nameOf = (file) => path.relative(SRC, file)
 
-/** `cli.ts` counts as part of the folder `cli`. Each folder in `core` has its own rules. */
+/** `cli.ts` counts as part of the folder `cli`. Each folder in `core` and `tools` has its own rules. */
 function folderOf(file) {
   const [first, second] = nameOf(file).split(path.sep)
-  return first === 'core' ? `core/${second}` : path.basename(first, '.ts')
+  return ['core', 'tools'].includes(first) ? `${first}/${second}` : path.basename(first, '.ts')
 }
 
 /** The relative imports of a file, with their offsets in `text`. */
@@ -64,7 +64,7 @@ export const rules = {
   direction: importRule((file, target, allowed) => {
     const [from, to] = [folderOf(file), folderOf(target)]
     if (from === to || allowed[from]?.includes(to)) return undefined
-    if (to === 'base' && from !== 'client') return undefined
+    if (['model', 'base'].includes(to) && !['base', 'client'].includes(from)) return undefined
     return `${from} may not import ${to}; see MAY_IMPORT in eslint.config.js`
   }),
   'no-cycle': importRule((file, target) => {

@@ -3,9 +3,7 @@ import path from 'node:path'
 import ts from 'typescript'
 
 /** The first has all of `src/` but the page, which runs in browsers. */
-export const [program, page] = ['test/tsconfig.json', 'src/diagnostics/ui/tsconfig.json'].map(
-  createProgram,
-)
+export const [program, page] = ['test/tsconfig.json', 'src/page/tsconfig.json'].map(createProgram)
 
 // The page imports the types of the admin API, whose files the first program checks.
 const pageFiles = page.getRootFileNames().map((name) => page.getSourceFile(name))

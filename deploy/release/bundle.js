@@ -81,7 +81,7 @@ const onlyWhatIsUsed = {
 /** The sources of the threads, by their path in `dist/`. `src/base/paths.ts` finds them there. */
 const THREADS = {
   'stores/sqlite/worker': 'src/stores/sqlite/worker.ts',
-  'diagnostics/history/worker': 'src/diagnostics/history/worker.ts',
+  'evidence/history/worker': 'src/evidence/history/worker.ts',
 }
 
 const common = {
@@ -121,8 +121,7 @@ function bundleProgram() {
     // Node keeps the code in memory. Its names stay, because stack traces and profiles show them.
     minifyWhitespace: true,
     lineLimit: 200,
-    // Each thread and process has a file of its own. Those paths never change, because a running program may start one
-    // after an upgrade.
+    // Each thread and process has a file of its own.
     entryPoints: {
       cli: 'src/cli.ts',
       ...THREADS,
@@ -141,9 +140,9 @@ function bundleProgram() {
 export async function bundlePage(outdir) {
   const page = await build({
     ...common,
-    entryPoints: ['src/diagnostics/ui/page.tsx', 'src/diagnostics/ui/page.css'],
+    entryPoints: ['src/page/page.tsx', 'src/page/page.css'],
     outdir,
-    tsconfig: 'src/diagnostics/ui/tsconfig.json',
+    tsconfig: 'src/page/tsconfig.json',
     minify: true,
     target: ['chrome120', 'firefox125', 'safari17.4'],
     loader: { '.woff2': 'file' },
@@ -151,7 +150,7 @@ export async function bundlePage(outdir) {
     plugins: [onlyWhatIsUsed],
   })
   for (const file of ['index.html', 'icon.svg']) {
-    await copyFile(new URL(`src/diagnostics/ui/${file}`, root), new URL(`${outdir}/${file}`, root))
+    await copyFile(new URL(`src/page/${file}`, root), new URL(`${outdir}/${file}`, root))
   }
   await writeFile(new URL(`${outdir}/licenses.txt`, root), await licencesOf(page))
   return page

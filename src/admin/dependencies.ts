@@ -1,5 +1,5 @@
 import type { Clock } from '../base/clock.ts'
-import type { Conditions } from '../base/conditions.ts'
+import type { Conditions } from '../model/conditions.ts'
 import type { Log } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
@@ -12,7 +12,7 @@ import type { Replicas } from './peers/client.ts'
 import type { LastingFailures } from './queries/lasting.ts'
 import type { Invocation } from './queries/launch.ts'
 import type { Marks } from './queries/marks.ts'
-import type { Reloaded } from '../diagnostics/views.ts'
+import type { Reloaded } from '../explain/views.ts'
 
 export interface AdminDependencies extends Replicas {
   readonly config: () => Config

@@ -1,12 +1,12 @@
 import { Readable } from 'node:stream'
 import { capitalized } from '../base/text.ts'
-import { parseToken } from '../base/token.ts'
+import { parseToken } from '../model/token.ts'
 import { NEEDS_BELOW, type PruneProgress, type PruneRequest } from '../stores/prune.ts'
 import { StoreError } from '../core/store/store.ts'
 import type { AdminDependencies } from './dependencies.ts'
 import { completed, type Invocation } from './queries/launch.ts'
 import { createHistories } from './queries/uses.ts'
-import type { Problem } from '../diagnostics/views.ts'
+import type { Problem } from '../explain/views.ts'
 
 /** The body of `POST /prune`. */
 export interface PruneBody extends Omit<PruneRequest, 'external'> {

@@ -5,7 +5,7 @@
 import type { preValidationHookHandler } from 'fastify'
 import { noteIgnored } from '../http/ignored-input.ts'
 import { invalid, NO_INPUT, objectSchema, openSchema } from '../http/json-api.ts'
-import { HISTORY_EVENTS, type HistoryEvent } from '../diagnostics/history/history.ts'
+import { HISTORY_EVENTS, type HistoryEvent } from '../evidence/history/history.ts'
 
 const text = (description: string, maxLength = 4096) => ({ type: 'string', maxLength, description })
 const flag = (description: string) => ({ type: 'boolean', default: false, description })

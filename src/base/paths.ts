@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs'
 
 /** The entry points of the worker threads. */
 export const SQLITE_WORKER = new URL('../stores/sqlite/worker.js', import.meta.url)
-export const HISTORY_WORKER = new URL('../diagnostics/history/worker.js', import.meta.url)
+export const HISTORY_WORKER = new URL('../evidence/history/worker.js', import.meta.url)
 
 /** The entry point of the process that watches `run`. */
 export const RUN_WATCHDOG = new URL('../cli/commands/run/watchdog-program.js', import.meta.url)

@@ -4,7 +4,7 @@ import { request, type IncomingMessage } from 'node:http'
 import { join, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { SOCKET, shortSocketPath } from '../admin/socket-path.ts'
-import type { Problem } from '../diagnostics/views.ts'
+import type { Problem } from '../explain/views.ts'
 import { codeOf, messageOf } from '../base/errors.ts'
 import { ExplainedError, type Explanation } from '../base/explanation.ts'
 import type { DataFolder } from '../config/config.ts'
@@ -58,7 +58,7 @@ export class AdminClient {
     this.#folders = folders
   }
 
-  /** Resolves to one of the types in src/diagnostics/views.ts. Rejects with a `CommandError`. */
+  /** Resolves to one of the types in src/explain/views.ts. Rejects with a `CommandError`. */
   async ask(options: AdminRequest): Promise<unknown> {
     return readJson(await this.open(options))
   }

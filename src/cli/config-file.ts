@@ -5,8 +5,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import type { Reloaded } from '../diagnostics/views.ts'
-import type { Conditions } from '../base/conditions.ts'
+import type { Reloaded } from '../explain/views.ts'
+import type { Conditions } from '../model/conditions.ts'
 import { asError } from '../base/errors.ts'
 import { readRegularFile } from '../base/regular-file.ts'
 import type { Config, Loaded } from '../config/config.ts'

@@ -1,6 +1,6 @@
 /** Loads the API description of `init` and `check`. */
-import { readDescription, type Description } from '../openapi/description.ts'
-import { DescriptionError } from '../openapi/source.ts'
+import { readDescription, type Description } from '../tools/openapi/description.ts'
+import { DescriptionError } from '../tools/openapi/source.ts'
 import type { Host } from './host.ts'
 import { sanitize } from './output/sanitize.ts'
 

@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import { addInjectCommand } from './commands/inject.ts'
 import { addPruneCommand } from './commands/prune.ts'
 import { addResetCommand } from './commands/reset.ts'
-import type { RunningWebhook } from '../kubernetes/webhook.ts'
+import type { RunningWebhook } from '../tools/kubernetes/webhook.ts'
 import { addRestoreCommand, addStoreCommand, type Host as StoreHost } from './commands/store.ts'
 import type { Explanation } from '../base/explanation.ts'
 import { tuneV8 } from '../base/v8.ts'
@@ -62,7 +62,7 @@ async function serveInjector(
   try {
     webhook = await start
   } catch (error) {
-    const { WebhookStartError } = await import('../kubernetes/webhook.ts')
+    const { WebhookStartError } = await import('../tools/kubernetes/webhook.ts')
     if (!(error instanceof WebhookStartError)) throw error
     return exit('failed', error.message)
   }

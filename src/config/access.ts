@@ -1,6 +1,6 @@
 /** The settings that decide who may own a scope, with which tokens, and from which web pages. */
 import * as z from 'zod'
-import { formatToken, parseToken, type Token } from '../base/token.ts'
+import { formatToken, parseToken, type Token } from '../model/token.ts'
 import { file, list, mapping, origin, report } from './values.ts'
 
 const NAME = 'must be a name of up to 64 letters, digits and . _ @ -, such as billing'

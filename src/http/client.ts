@@ -11,7 +11,7 @@
  */
 import type { IncomingMessage } from 'node:http'
 import { BlockList, SocketAddress, isIP, type Socket } from 'node:net'
-import type { Client } from '../base/sender.ts'
+import type { Client } from '../model/sender.ts'
 import { isTls } from './net/drop.ts'
 import { traceIdOf } from './trace.ts'
 

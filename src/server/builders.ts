@@ -6,7 +6,7 @@ import { watchPem } from '../http/net/certificate.ts'
 import type { Forwarder, ForwardSettings } from '../core/proxy/upstream/exchange.ts'
 import { createForwarder } from '../core/proxy/upstream/http1/forward.ts'
 import { openStore } from '../stores/open.ts'
-import { openHistory } from '../diagnostics/history/open.ts'
+import { openHistory } from '../evidence/history/open.ts'
 
 /** The components that tests replace, for example with broken variants. */
 export interface Builders {

@@ -1,5 +1,5 @@
 /** Reads and watches the PEM files and key files that the configuration names. */
-import type { Conditions } from '../base/conditions.ts'
+import type { Conditions } from '../model/conditions.ts'
 import type { Config } from '../config/config.ts'
 import { CertificateError, readPem, type Pem, type ServerTls } from '../http/net/certificate.ts'
 import type { ClientKeys } from '../http/permissions.ts'

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import type { Conditions } from '../base/conditions.ts'
+import type { Conditions } from '../model/conditions.ts'
 import { codeOf } from '../base/errors.ts'
 import { readRegularFile } from '../base/regular-file.ts'
 import { describePath, readFailure } from '../base/secrets.ts'

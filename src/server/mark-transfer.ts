@@ -13,23 +13,23 @@
 import { createHash } from 'node:crypto'
 import { within, type Clock } from '../base/clock.ts'
 import { unique } from '../base/lists.ts'
-import type { Naming } from '../base/scope-naming.ts'
+import type { Naming } from '../model/scope-naming.ts'
 import type { Config } from '../config/config.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
 import type { Hold } from '../core/proxy/dependencies.ts'
 import type { LeasableScopes } from '../core/routing/leasable.ts'
 import { StoreError } from '../core/store/store.ts'
-import { EndedHistoryError, HistoryError, type History } from '../diagnostics/history/history.ts'
-import { findRenamedScopes } from '../diagnostics/marks/renamed-scopes.ts'
+import { EndedHistoryError, HistoryError, type History } from '../evidence/history/history.ts'
+import { findRenamedScopes } from '../evidence/marks/renamed-scopes.ts'
 import {
   changedRoutes,
   nextSavedRoutes,
   SAVED_ROUTES,
   type SavedRoutes,
-} from '../diagnostics/marks/saved-routes.ts'
-import { SavedState, stateNameOf } from '../diagnostics/marks/saved-state.ts'
-import { listUnraised, UnraisedScopes } from '../diagnostics/marks/unraised-scopes.ts'
-import type { MarkedRename, Rename } from '../diagnostics/routes/rename.ts'
+} from '../evidence/marks/saved-routes.ts'
+import { SavedState, stateNameOf } from '../evidence/marks/saved-state.ts'
+import { listUnraised, UnraisedScopes } from '../evidence/marks/unraised-scopes.ts'
+import type { MarkedRename, Rename } from '../evidence/routes/rename.ts'
 import { REFUSALS } from '../http/problems.ts'
 import { raiseRenamed, type RaiseDependencies } from './raise-renamed.ts'
 import type { Snapshot } from './settings.ts'

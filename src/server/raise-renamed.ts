@@ -1,13 +1,13 @@
 /** Raises renamed scopes to the marks of their old scopes, and reports that. */
-import type { Conditions } from '../base/conditions.ts'
+import type { Conditions } from '../model/conditions.ts'
 import { unique } from '../base/lists.ts'
-import { formatToken, parseToken, type Token } from '../base/token.ts'
+import { formatToken, parseToken, type Token } from '../model/token.ts'
 import type { Fence } from '../core/fence/fence.ts'
 import { parseRename, raisedByRename } from '../core/store/metadata.ts'
 import { batches } from '../core/store/pages.ts'
 import type { MarkRow, Store } from '../core/store/store.ts'
-import { findTooLow, READS_AT_ONCE } from '../diagnostics/marks/low-marks.ts'
-import type { MarkedRename, Rename } from '../diagnostics/routes/rename.ts'
+import { findTooLow, READS_AT_ONCE } from '../evidence/marks/low-marks.ts'
+import type { MarkedRename, Rename } from '../evidence/routes/rename.ts'
 
 export interface RaiseDependencies {
   readonly store: Store

@@ -1,5 +1,5 @@
-import { onlyAdds } from '../base/scope-naming.ts'
-import type { Reloaded } from '../diagnostics/views.ts'
+import { onlyAdds } from '../model/scope-naming.ts'
+import type { Reloaded } from '../explain/views.ts'
 import type { Config } from '../config/config.ts'
 import { expiryOf, lifetimeOf } from '../http/net/certificate.ts'
 import type { Components } from './assemble.ts'

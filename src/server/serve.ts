@@ -1,6 +1,6 @@
 import type { Invocation } from '../admin/queries/launch.ts'
-import type { Reloaded } from '../diagnostics/views.ts'
-import type { Conditions } from '../base/conditions.ts'
+import type { Reloaded } from '../explain/views.ts'
+import type { Conditions } from '../model/conditions.ts'
 import type { Log } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import type { InheritedSocket } from '../http/net/sockets.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Admin } from '../admin/server.ts'
-import type { Conditions } from '../base/conditions.ts'
+import type { Conditions } from '../model/conditions.ts'
 import { ignoreStoreError, type EmbeddedStore } from '../core/store/store.ts'
 
 const POLL_MS = 1_000

@@ -2,9 +2,9 @@
  * Reports the routes whose writes wait after a rename, or because the route has begun to enforce.
  * Such writes have reached no scope yet.
  */
-import type { ConditionCode, Conditions } from '../base/conditions.ts'
+import type { ConditionCode, Conditions } from '../model/conditions.ts'
 import { unique } from '../base/lists.ts'
-import { mayBypass } from '../base/scope-naming.ts'
+import { mayBypass } from '../model/scope-naming.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'
 import type { DrainCause, ScopeRenames } from '../core/fence/scope-renames.ts'
 import type { LiveSettings } from './settings.ts'

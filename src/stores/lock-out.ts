@@ -1,8 +1,8 @@
 /** How old owners are locked out after a loss of marks, with any store. */
 import type { Explanation, Step } from '../base/explanation.ts'
-import { generationSteps } from '../base/no-store-advice.ts'
-import { STOP_REPLICAS } from '../base/stop-advice.ts'
-import { joinToken, splitToken, type Token } from '../base/token.ts'
+import { generationSteps } from '../model/no-store-advice.ts'
+import { STOP_REPLICAS } from '../model/stop-advice.ts'
+import { joinToken, splitToken, type Token } from '../model/token.ts'
 import { StoreError } from '../core/store/store.ts'
 
 /**

@@ -3,7 +3,7 @@
  * admitted. But a floor that is too high locks owners out permanently, so the operator's token is
  * only one of several upper limits. docs/contributing/pruning.md explains them.
  */
-import { formatToken, highest, type Token } from '../base/token.ts'
+import { formatToken, highest, type Token } from '../model/token.ts'
 import {
   PRUNE_BATCH,
   type Floors,

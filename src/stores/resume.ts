@@ -5,8 +5,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { delay } from '../base/clock.ts'
 import { formatDuration } from '../base/duration.ts'
-import { highest, splitToken, type Token } from '../base/token.ts'
-import { REPEAT_COMMAND, REPEAT_RESUME, STOP_REPLICAS } from '../base/stop-advice.ts'
+import { highest, splitToken, type Token } from '../model/token.ts'
+import { REPEAT_COMMAND, REPEAT_RESUME, STOP_REPLICAS } from '../model/stop-advice.ts'
 import { addressOf, isMarker, maxSilenceMsOf, sessionTtlMsOf } from '../core/store/metadata.ts'
 import { activeSince } from '../core/store/sessions.ts'
 import {

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Log } from '../base/log.ts'
-import type { Client, WriteInfo } from '../base/sender.ts'
-import { formatToken } from '../base/token.ts'
+import type { Client, WriteInfo } from '../model/sender.ts'
+import { formatToken } from '../model/token.ts'
 import type { Clients } from '../http/client.ts'
 import { readablePath } from '../http/target.ts'
 

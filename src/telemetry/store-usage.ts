@@ -1,6 +1,6 @@
 import { Gauge, type Registry } from 'prom-client'
 import { within, type Clock } from '../base/clock.ts'
-import { ALREADY_LOGGED, type Conditions } from '../base/conditions.ts'
+import { ALREADY_LOGGED, type Conditions } from '../model/conditions.ts'
 
 interface Usage {
   readonly bytes: number

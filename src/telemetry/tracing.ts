@@ -23,15 +23,15 @@ import {
   resourceFromAttributes,
 } from '@opentelemetry/resources'
 import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base'
-import type { WriteInfo } from '../base/sender.ts'
+import type { WriteInfo } from '../model/sender.ts'
 import { isTls } from '../http/net/drop.ts'
 import type { Collector } from './collector.ts'
 import type { ThrottledLog } from './throttled-log.ts'
 import { readablePath } from '../http/target.ts'
 import { parentOf, replaceTrace } from '../http/trace.ts'
-import type { Conditions } from '../base/conditions.ts'
+import type { Conditions } from '../model/conditions.ts'
 import { codeOf } from '../base/errors.ts'
-import { formatToken } from '../base/token.ts'
+import { formatToken } from '../model/token.ts'
 
 export class Tracing {
   readonly #provider: BasicTracerProvider

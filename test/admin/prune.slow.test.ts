@@ -1,14 +1,14 @@
 /** `POST /prune` with `below`, on real histories. `test/stores/prune-below.ts` has the rules of the floor. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { kindOf } from '../../src/diagnostics/findings/kinds.ts'
-import { describeStatus } from '../../src/diagnostics/status/status.ts'
-import type { Overview, ScopeView } from '../../src/diagnostics/views.ts'
-import type { Token } from '../../src/base/token.ts'
+import { kindOf } from '../../src/explain/findings/kinds.ts'
+import { describeStatus } from '../../src/explain/status/status.ts'
+import type { Overview, ScopeView } from '../../src/explain/views.ts'
+import type { Token } from '../../src/model/token.ts'
 import type { Builders } from '../../src/server/builders.ts'
 import type { PruneProgress } from '../../src/stores/prune.ts'
-import { HistoryError, type History } from '../../src/diagnostics/history/history.ts'
-import { MAX_PER_EVENT } from '../../src/diagnostics/history/tally.ts'
+import { HistoryError, type History } from '../../src/evidence/history/history.ts'
+import { MAX_PER_EVENT } from '../../src/evidence/history/tally.ts'
 import {
   problem,
   ROUTE,

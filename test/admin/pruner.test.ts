@@ -1,7 +1,7 @@
 /** When the leader prunes by itself. `test/stores/` has the rules for which marks may go. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { Conditions } from '../../src/base/conditions.ts'
+import { Conditions } from '../../src/model/conditions.ts'
 import type { Log } from '../../src/base/log.ts'
 import { Pruner } from '../../src/admin/pruner.ts'
 import type { Metrics } from '../../src/telemetry/metrics.ts'

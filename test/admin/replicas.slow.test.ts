@@ -9,7 +9,7 @@ import {
   newId,
   signedValues,
 } from '../../src/admin/peers/endpoint.ts'
-import type { Overview, Raised, ScopeList, ScopeView } from '../../src/diagnostics/views.ts'
+import type { Overview, Raised, ScopeList, ScopeView } from '../../src/explain/views.ts'
 import { monotonicClock } from '../../src/base/clock.ts'
 import { Seals } from '../../src/core/fence/seal.ts'
 import { MemoryStore } from '../support/stores/memory.ts'

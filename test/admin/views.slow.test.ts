@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { compareScopes } from '../../src/admin/peers/live.ts'
-import type { Overview, ScopeList, ScopeView } from '../../src/diagnostics/views.ts'
-import type { HistoryEntry } from '../../src/diagnostics/history/history.ts'
+import type { Overview, ScopeList, ScopeView } from '../../src/explain/views.ts'
+import type { HistoryEntry } from '../../src/evidence/history/history.ts'
 import { StoreError } from '../../src/core/store/store.ts'
 import { withCalls, withStore } from '../support/store.ts'
 import {

@@ -1,9 +1,9 @@
 /** What the commands say while a new owner waits for the writes of a proxy that is gone. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { situationOf } from '../../src/diagnostics/diagnosis/situation.ts'
-import { urgencyOf } from '../../src/diagnostics/diagnosis/urgency.ts'
-import type { Overview, ScopeView } from '../../src/diagnostics/views.ts'
+import { situationOf } from '../../src/explain/scope/situation.ts'
+import { urgencyOf } from '../../src/explain/scope/urgency.ts'
+import type { Overview, ScopeView } from '../../src/explain/views.ts'
 import { getJson } from '../support/admin/ask.ts'
 import { giveUp } from '../support/admin/give-up.ts'
 import { acquireBytes, leased, lookUp, release } from '../support/lease/asks.ts'

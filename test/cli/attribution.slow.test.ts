@@ -1,8 +1,8 @@
 /** Whom `history` and `show` name for a write, and how often they list it. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { parseToken } from '../../src/base/token.ts'
-import type { HistoryEntry, HistoryEvent } from '../../src/diagnostics/history/history.ts'
+import { parseToken } from '../../src/model/token.ts'
+import type { HistoryEntry, HistoryEvent } from '../../src/evidence/history/history.ts'
 import { getJson } from '../support/admin/ask.ts'
 import { leased, release } from '../support/lease/asks.ts'
 import {

@@ -1,8 +1,8 @@
 /** The commands say what they could not see, and hide no fact behind another. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Overview } from '../../src/diagnostics/views.ts'
-import { HistoryError, type History } from '../../src/diagnostics/history/history.ts'
+import type { Overview } from '../../src/explain/views.ts'
+import { HistoryError, type History } from '../../src/evidence/history/history.ts'
 import { getJson, refused } from '../support/admin/ask.ts'
 import { ROUTE, request, startProxy, startUpstream, until, write } from '../support/harness.ts'
 import { startHoldingUpstream } from '../support/holding.ts'

@@ -1,8 +1,8 @@
 /** `show` says only what is known, and advises only where there is something to do. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { groupScopes } from '../../src/diagnostics/diagnosis/summary.ts'
-import type { Overview } from '../../src/diagnostics/views.ts'
+import { groupScopes } from '../../src/explain/scope/summary.ts'
+import type { Overview } from '../../src/explain/views.ts'
 import { getJson } from '../support/admin/ask.ts'
 import { acquire, leased } from '../support/lease/asks.ts'
 import { RESUME, resultsOf, siteOf, stop } from '../support/stores/resuming.ts'

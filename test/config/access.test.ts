@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { parseToken } from '../../src/base/token.ts'
+import { parseToken } from '../../src/model/token.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { configWarnings } from '../../src/config/warnings.ts'
 

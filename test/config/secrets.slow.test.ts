@@ -17,7 +17,7 @@ import { FencingClient } from '../../src/client/client.ts'
 import { loadConfig, Settings, type Config } from '../../src/config/config.ts'
 import { formatConfigError } from '../../src/config/errors.ts'
 import { variablesOf } from '../../src/config/sources.ts'
-import { readSettings } from '../../src/run/settings.ts'
+import { readSettings } from '../../src/tools/run/settings.ts'
 import { CLI } from '../support/built.ts'
 import { selfSigned } from '../support/certificate.ts'
 import {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import type { ExchangeFacts } from '../../src/base/outcome.ts'
-import { combineSettleRules, settleMsAfter } from '../../src/base/settle.ts'
+import type { ExchangeFacts } from '../../src/model/outcome.ts'
+import { combineSettleRules, settleMsAfter } from '../../src/model/settle.ts'
 import { crashSettleMs, settleRuleOf, type WaitSettings } from '../../src/config/settle.ts'
 
 interface Given {

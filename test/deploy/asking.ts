@@ -1,5 +1,5 @@
-import type { Pod } from '../../src/kubernetes/model/pod.ts'
-import { KEYS, WRITTEN } from '../../src/kubernetes/inject/settings.ts'
+import type { Pod } from '../../src/tools/kubernetes/model/pod.ts'
+import { KEYS, WRITTEN } from '../../src/tools/kubernetes/inject/settings.ts'
 
 export const podWith = (
   annotations?: Record<string, string>,

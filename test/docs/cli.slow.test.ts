@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { CLI_REFERENCE, fillOptionTables, readOptionRows } from '../tools/cli-reference.ts'
+import { CLI_REFERENCE, fillOptionTables, readOptionRows } from '../scripts/cli-reference.ts'
 import { captures, read } from '../support/docs/pages.ts'
 
 const page = read(CLI_REFERENCE)

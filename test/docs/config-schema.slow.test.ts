@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Ajv } from 'ajv'
 import { parse } from 'yaml'
-import { CONFIG_SCHEMA, configSchema } from '../tools/config-schema.ts'
+import { CONFIG_SCHEMA, configSchema } from '../scripts/config-schema.ts'
 import { filesIn, read } from '../support/docs/pages.ts'
 
 const published = JSON.parse(read(CONFIG_SCHEMA)) as object

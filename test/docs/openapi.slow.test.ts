@@ -14,7 +14,7 @@ import {
   type HttpResponse,
 } from '../support/harness.ts'
 import { startProgram } from '../support/program.ts'
-import { OPENAPI_FILE, openApiYaml } from '../tools/openapi/document.ts'
+import { OPENAPI_FILE, openApiYaml } from '../scripts/openapi/document.ts'
 import { captures, read } from '../support/docs/pages.ts'
 
 interface Operation {

@@ -1,7 +1,7 @@
 /** Follows a merge of scopes, and enforcing by a reload, while a stale worker keeps sending. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { openTerminal } from '../diagnostics/remedies/terminal.ts'
+import { openTerminal } from '../explain/remedies/terminal.ts'
 import { runJob, stop } from '../support/cli/operator.ts'
 import { captures, section } from '../support/docs/pages.ts'
 import { freePort } from '../support/free-port.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
-import { Conditions } from '../../src/base/conditions.ts'
+import { Conditions } from '../../src/model/conditions.ts'
 import { createLog } from '../../src/base/log.ts'
 import { BUILDERS, type Builders } from '../../src/server/builders.ts'
 import { readCertificates, watchCertificates } from '../../src/server/certificates.ts'

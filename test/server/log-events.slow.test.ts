@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import ts from 'typescript'
-import type { Finding } from '../../src/diagnostics/findings/finding.ts'
+import type { Finding } from '../../src/explain/findings/finding.ts'
 import { filesIn, read } from '../support/docs/pages.ts'
 
 /** If what these warnings say goes on, `status` has this finding. */
@@ -11,7 +11,7 @@ const REPORTED: Readonly<Record<string, Finding['kind']>> = {
   store_missing: 'store_failing',
   session_over: 'store_failing',
   marks_lost: 'store_failing',
-  'store_warning in src/diagnostics/marks/lost-marks.ts': 'marks_lost',
+  'store_warning in src/evidence/marks/lost-marks.ts': 'marks_lost',
   unclean_start: 'settling_after_restart',
   replica_buried: 'writes_cut_off',
   leader_unreachable: 'replica_unreadable',
@@ -49,9 +49,9 @@ const MOMENTARY: Readonly<Record<string, string>> = {
 }
 
 /** The injector and the other commands have no status. */
-const NOT_SERVING = /^src\/(kubernetes|client|admin\/ui|cli\/commands(?!\/serve))\//
+const NOT_SERVING = /^src\/(tools\/kubernetes|client|cli\/commands(?!\/serve))\//
 /** These files pass their callers' lines on. */
-const PASSES_ON = ['src/base/conditions.ts', 'src/telemetry/throttled-log.ts']
+const PASSES_ON = ['src/model/conditions.ts', 'src/telemetry/throttled-log.ts']
 
 const LEVELS = ['warn', 'error', 'fatal']
 

@@ -6,7 +6,7 @@ import type { Granted } from '../../src/core/fence/pending.ts'
 import type { Barrier } from '../../src/core/fence/barrier.ts'
 import type { Write } from '../../src/core/fence/write.ts'
 import type { LeaseTerms } from '../../src/core/store/store.ts'
-import type { Token } from '../../src/base/token.ts'
+import type { Token } from '../../src/model/token.ts'
 import { play, searchAll, type Step } from './steps.ts'
 import { World, type Parts } from '../support/simulation/world.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Token } from '../../src/base/token.ts'
+import type { Token } from '../../src/model/token.ts'
 import { play, searchAll, type Step } from './steps.ts'
 import { WithoutBarrier, WithoutSettling } from './torture/broken/variants.ts'
 import { respondingEarly, forgettingOlder, keepingFloats } from './torture/broken/stores.ts'

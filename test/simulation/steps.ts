@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import type { Token } from '../../src/base/token.ts'
+import type { Token } from '../../src/model/token.ts'
 import { World, type Fate, type Parts } from '../support/simulation/world.ts'
 
 /** What can happen in the world. `at` is the index of a replica; 0 if it is left out. */

@@ -2,7 +2,7 @@ import { fork, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { afterEach } from 'node:test'
 import type { LeaseRow, MarkRow, Raise, Raised } from '../../src/core/store/store.ts'
-import type { Token } from '../../src/base/token.ts'
+import type { Token } from '../../src/model/token.ts'
 import type { Ask, Say } from './child.ts'
 
 export interface Circumstances {

@@ -2,7 +2,7 @@ import { monotonicClock } from '../../src/base/clock.ts'
 import { Replica } from '../../src/core/fence/replica/replica.ts'
 import type { Raise } from '../../src/core/store/store.ts'
 import { SqliteStore } from '../../src/stores/sqlite/sqlite.ts'
-import type { Token } from '../../src/base/token.ts'
+import type { Token } from '../../src/model/token.ts'
 import { raise } from '../support/stores/session.ts'
 
 /**

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { inspect, isDeepStrictEqual } from 'node:util'
-import type { Token } from '../../src/base/token.ts'
+import type { Token } from '../../src/model/token.ts'
 import { FLOOR_TAG } from '../../src/core/store/metadata.ts'
 import type { Committed, RefusedCommit, SharedStore } from '../../src/core/store/store.ts'
 import { CASES, type Call, type Case } from './concurrent-cases.ts'

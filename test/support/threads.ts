@@ -9,8 +9,8 @@ import type { Builders } from '../../src/server/builders.ts'
 import { openStore } from '../../src/stores/open.ts'
 import { keepStoreThread } from '../../src/stores/sqlite/thread.ts'
 import { waitForFile } from '../../src/stores/sqlite/worker.ts'
-import { openHistory } from '../../src/diagnostics/history/open.ts'
-import { run } from '../../src/diagnostics/history/worker.ts'
+import { openHistory } from '../../src/evidence/history/open.ts'
+import { run } from '../../src/evidence/history/worker.ts'
 
 export const WITHOUT_THREADS: Pick<Builders, 'store' | 'history'> = {
   store(...args) {

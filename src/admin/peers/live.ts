@@ -5,8 +5,8 @@ import type { ReplicaStatus } from '../../core/fence/replica/status.ts'
 import type { Write } from '../../core/fence/write.ts'
 import type { Lease } from '../../core/lease/lease.ts'
 import type { Leases } from '../../core/lease/leases.ts'
-import { formatToken, highest, type Token } from '../../base/token.ts'
-import type { LeaseView, ScopeView, WriteView } from '../../diagnostics/views.ts'
+import { formatToken, highest, type Token } from '../../model/token.ts'
+import type { LeaseView, ScopeView, WriteView } from '../../explain/views.ts'
 
 /** One replica's in-memory state of an active or leased scope. */
 export interface Live extends Pick<

@@ -4,11 +4,11 @@ import {
   SlowHistoryError,
   type HistoryEntry,
   type HistoryQuery,
-} from '../../diagnostics/history/history.ts'
-import type { ReplicaReport } from '../../diagnostics/findings/evidence.ts'
+} from '../../evidence/history/history.ts'
+import type { ReplicaReport } from '../../explain/findings/evidence.ts'
 import { override, type OverrideRequest, type OverridesDependencies } from '../overrides.ts'
 import { findLive, readLive, type Live, type LiveSources, type Search } from './live.ts'
-import type { Problem, Raised } from '../../diagnostics/views.ts'
+import type { Problem, Raised } from '../../explain/views.ts'
 
 /**
  * The operations that a replica offers to its own admin API and to other replicas. All arguments

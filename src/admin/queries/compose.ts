@@ -1,14 +1,14 @@
 /** Builds views from the responses of the store and all replicas. Pure. */
 import { groupsByKey } from '../../base/lists.ts'
 import { parseRaiser } from '../../core/store/metadata.ts'
-import type { HistoryEntry } from '../../diagnostics/history/history.ts'
+import type { HistoryEntry } from '../../evidence/history/history.ts'
 import type { MarkRow } from '../../core/store/store.ts'
-import { formatToken, highest, parseToken } from '../../base/token.ts'
-import { hasVerifiedToken, namesHolder } from '../../diagnostics/diagnosis/entries.ts'
+import { formatToken, highest, parseToken } from '../../model/token.ts'
+import { hasVerifiedToken, namesHolder } from '../../explain/scope/entries.ts'
 import type { Live } from '../peers/live.ts'
 import type { Reply } from '../peers/client.ts'
-import type { ReplicaView, ScopeRow, ScopeView, WriteView } from '../../diagnostics/views.ts'
-import { readable } from '../../diagnostics/words.ts'
+import type { ReplicaView, ScopeRow, ScopeView, WriteView } from '../../explain/views.ts'
+import { readable } from '../../explain/words.ts'
 
 /**
  * One view for each scope of which anything is known. `rows` is undefined if the store does not

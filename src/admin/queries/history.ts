@@ -6,7 +6,7 @@ import {
   HistoryError,
   type HistoryEntry,
   type HistoryQuery,
-} from '../../diagnostics/history/history.ts'
+} from '../../evidence/history/history.ts'
 import { askAll, type Replicas } from '../peers/client.ts'
 import { historyOf, lacksHolder, troublesOf, withHolders } from './compose.ts'
 

@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
-import type { Failure } from '../../diagnostics/findings/topics/sources.ts'
+import type { Failure } from '../../explain/findings/topics/sources.ts'
 
 /**
  * A failed check is repeated this often, so that its duration is known when somebody asks for the

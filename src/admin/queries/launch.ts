@@ -3,8 +3,8 @@ import { resolve } from 'node:path'
 import { formatAddress } from '../../base/address.ts'
 import type { Config } from '../../config/config.ts'
 import { STORE_FILE } from '../../config/volume.ts'
-import { draft } from '../../diagnostics/suggest/draft.ts'
-import type { Launch, RoutesGiven } from '../../diagnostics/views.ts'
+import { draft } from '../../explain/suggest/draft.ts'
+import type { Launch, RoutesGiven } from '../../explain/views.ts'
 
 /** What only the command line knows. */
 export interface Invocation extends Pick<Launch, 'serve' | 'file'> {

@@ -1,5 +1,5 @@
 import { resultWithin, type Clock } from '../../base/clock.ts'
-import { splitToken } from '../../base/token.ts'
+import { splitToken } from '../../model/token.ts'
 import { StoreError, type Store, type MarkRow } from '../../core/store/store.ts'
 
 /** The store's response, or an error message. */

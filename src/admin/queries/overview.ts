@@ -8,25 +8,25 @@ import {
   SlowHistoryError,
   type HistoryEntry,
   type HistoryEvent,
-} from '../../diagnostics/history/history.ts'
-import { LEASE_ENDS, TAKES_OVER } from '../../diagnostics/diagnosis/entries.ts'
-import { farBehindIn, highMarkOf, suspectsIn } from '../../diagnostics/diagnosis/high-mark.ts'
-import { conclude } from '../../diagnostics/findings/conclude.ts'
+} from '../../evidence/history/history.ts'
+import { LEASE_ENDS, TAKES_OVER } from '../../explain/scope/entries.ts'
+import { farBehindIn, highMarkOf, suspectsIn } from '../../explain/scope/high-mark.ts'
+import { conclude } from '../../explain/findings/conclude.ts'
 import {
   settingsOf,
   type Evidence,
   type HistoryReport,
   type ReplicaReport,
-} from '../../diagnostics/findings/evidence.ts'
-import { listDeclaredNames } from '../../diagnostics/findings/topics/names.ts'
-import { countRefused, createRouteTable } from '../../diagnostics/findings/route-table.ts'
-import { failuresIn } from '../../diagnostics/findings/topics/sources.ts'
-import { classifyStale, isUndoneBy } from '../../diagnostics/findings/wrong-marks.ts'
-import type { Trouble } from '../../diagnostics/trouble.ts'
+} from '../../explain/findings/evidence.ts'
+import { listDeclaredNames } from '../../explain/findings/topics/names.ts'
+import { countRefused, createRouteTable } from '../../explain/findings/route-table.ts'
+import { failuresIn } from '../../explain/findings/topics/sources.ts'
+import { classifyStale, isUndoneBy } from '../../explain/findings/wrong-marks.ts'
+import type { Trouble } from '../../evidence/trouble.ts'
 import type { AdminContext } from '../dependencies.ts'
 import { askAll } from '../peers/client.ts'
 import { problemOf, reportFailure, reportStore } from '../probes.ts'
-import { MOST_BUSY, type Overview, type ScopeView } from '../../diagnostics/views.ts'
+import { MOST_BUSY, type Overview, type ScopeView } from '../../explain/views.ts'
 import { historyOf, withHolders } from './compose.ts'
 import { completed, describeLaunch, type Invocation } from './launch.ts'
 import { condense, MAX_RECENT } from './recent.ts'

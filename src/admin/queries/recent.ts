@@ -1,12 +1,12 @@
 /** Condenses the last hour of the history for `Overview.recent`. Pure. */
 import { groupBy, sumBy, unique } from '../../base/lists.ts'
 import { READS, type Config } from '../../config/config.ts'
-import { resolveExample } from '../../diagnostics/routes/example.ts'
+import { resolveExample } from '../../evidence/routes/example.ts'
 import type { Routes } from '../../core/routing/route.ts'
-import type { HistoryEntry } from '../../diagnostics/history/history.ts'
-import { shapeOf } from '../../diagnostics/records/refusal-table.ts'
-import { senderOf } from '../../diagnostics/diagnosis/owners.ts'
-import type { RecentEntry } from '../../diagnostics/views.ts'
+import type { HistoryEntry } from '../../evidence/history/history.ts'
+import { shapeOf } from '../../evidence/records/refusal-table.ts'
+import { senderOf } from '../../explain/scope/owners.ts'
+import type { RecentEntry } from '../../explain/views.ts'
 
 /** How many entries of each event and result are returned. So no kind can displace another. */
 export const MAX_RECENT = 100

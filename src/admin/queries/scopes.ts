@@ -6,7 +6,7 @@ import { compareScopes } from '../peers/live.ts'
 import type { AdminContext } from '../dependencies.ts'
 import type { StoreResult } from './marks.ts'
 import { askAll } from '../peers/client.ts'
-import type { ScopeList, ScopeRow, ScopeView } from '../../diagnostics/views.ts'
+import type { ScopeList, ScopeRow, ScopeView } from '../../explain/views.ts'
 
 export interface ListQuery {
   readonly prefix: string

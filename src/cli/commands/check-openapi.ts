@@ -1,8 +1,8 @@
 /** `fencing-proxy check --openapi`: prints what the routes do with each write of an API. */
 import { groupBy } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
-import { coverageOf, type Coverage } from '../../openapi/coverage.ts'
-import { doubtsOf } from '../../openapi/doubts.ts'
+import { coverageOf, type Coverage } from '../../tools/openapi/coverage.ts'
+import { doubtsOf } from '../../tools/openapi/doubts.ts'
 import { loadDescription } from '../description.ts'
 import type { Host } from '../host.ts'
 import { routesOf } from '../output/check.ts'

@@ -1,6 +1,6 @@
 /** `fencing-proxy init`: prints a configuration for an API description. */
 import { loadConfig } from '../../config/config.ts'
-import { draftRoutes } from '../../openapi/draft.ts'
+import { draftRoutes } from '../../tools/openapi/draft.ts'
 import { loadDescription } from '../description.ts'
 import type { Host } from '../host.ts'
 import { draftYaml } from '../output/draft.ts'

@@ -5,8 +5,8 @@ import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { codeOf, messageOf } from '../../base/errors.ts'
 import { encodingOf } from '../../base/text-file.ts'
-import { MAX_INPUT_BYTES } from '../../kubernetes/text/limits.ts'
-import type { Input } from '../../kubernetes/text/objects.ts'
+import { MAX_INPUT_BYTES } from '../../tools/kubernetes/text/limits.ts'
+import type { Input } from '../../tools/kubernetes/text/objects.ts'
 
 export interface InputFlags {
   readonly file: readonly string[]

@@ -2,8 +2,8 @@
 import type { Command } from 'commander'
 import type { InputFlags } from './inject-input.ts'
 import type { CheckFlags, CommandResult, InjectorFlags, ServeFlags } from './inject-run.ts'
-import { CHECK_COMMAND, DEFAULT_PREFIX } from '../../kubernetes/inject/settings.ts'
-import type { RunningWebhook } from '../../kubernetes/webhook.ts'
+import { CHECK_COMMAND, DEFAULT_PREFIX } from '../../tools/kubernetes/inject/settings.ts'
+import type { RunningWebhook } from '../../tools/kubernetes/webhook.ts'
 import type { Log } from '../../base/log.ts'
 
 export interface Host {

@@ -12,7 +12,7 @@ import { Planner, type Plan } from '../../core/proxy/plan.ts'
 import { tokenHeaderOf } from '../../core/proxy/token-header.ts'
 import { Routes, type Resolution } from '../../core/routing/route.ts'
 import type { CompiledRoute } from '../../core/routing/scope.ts'
-import { hiddenRoutes, nestedScopes, startWarnings } from '../../diagnostics/routes/warnings.ts'
+import { hiddenRoutes, nestedScopes, startWarnings } from '../../explain/routes/warnings.ts'
 import { keyFileWarnings } from '../../server/client-keys.ts'
 
 export const yamlOf = (settings: unknown) => stringify(settings, { lineWidth: 0 })

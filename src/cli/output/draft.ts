@@ -4,7 +4,7 @@
  */
 import wrapAnsi from 'wrap-ansi'
 import { flowYaml } from '../../config/flow-yaml.ts'
-import type { Draft, DraftRoute, Note } from '../../openapi/draft.ts'
+import type { Draft, DraftRoute, Note } from '../../tools/openapi/draft.ts'
 import { sanitize, sanitizedJson } from './sanitize.ts'
 
 const WIDTH = 100

@@ -1,6 +1,6 @@
 /** `fencing-proxy history`. Pure. */
-import type { HistoryLine } from '../../diagnostics/diagnosis/history-lines.ts'
-import { duration } from '../../diagnostics/words.ts'
+import type { HistoryLine } from '../../explain/scope/history-lines.ts'
+import { duration } from '../../explain/words.ts'
 import { table, type Screen } from './layout.ts'
 
 /** Returns a formatter for successive pages. `hasScopes` adds the scope column. */

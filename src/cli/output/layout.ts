@@ -2,7 +2,7 @@
 import { styleText } from 'node:util'
 import stringWidth from 'string-width'
 import wrapAnsi from 'wrap-ansi'
-import type { Column, Piece, RichText } from '../../diagnostics/words.ts'
+import type { Column, Piece, RichText } from '../../explain/words.ts'
 import { sanitize } from './sanitize.ts'
 
 export interface Screen {

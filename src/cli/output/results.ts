@@ -1,6 +1,6 @@
 /** The output of `release`, `raise` and `reload`. Pure. */
-import { OTHER_STORE } from '../../base/stop-advice.ts'
-import type { Raised, Reloaded, ScopeView } from '../../diagnostics/views.ts'
+import { OTHER_STORE } from '../../model/stop-advice.ts'
+import type { Raised, Reloaded, ScopeView } from '../../explain/views.ts'
 
 /** `view` is the scope afterwards, if it could be read. */
 export function explainRaised(

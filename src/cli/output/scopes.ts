@@ -1,8 +1,8 @@
 /** `fencing-proxy scopes`. Pure. */
-import type { ScopeRow } from '../../diagnostics/views.ts'
-import { ownerName, type Situation } from '../../diagnostics/diagnosis/situation.ts'
-import { unansweredSince } from '../../diagnostics/diagnosis/urgency.ts'
-import { ago, ahead, duration } from '../../diagnostics/words.ts'
+import type { ScopeRow } from '../../explain/views.ts'
+import { ownerName, type Situation } from '../../explain/scope/situation.ts'
+import { unansweredSince } from '../../explain/scope/urgency.ts'
+import { ago, ahead, duration } from '../../explain/words.ts'
 import { table, type Screen } from './layout.ts'
 
 /** Returns a formatter for successive pages. */

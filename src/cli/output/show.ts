@@ -1,16 +1,16 @@
 /** `fencing-proxy show`: the diagnosis of a scope. Pure. */
-import type { ScopeView, WriteView } from '../../diagnostics/views.ts'
-import type { Diagnosis } from '../../diagnostics/diagnosis/diagnosis.ts'
-import { namesHolder } from '../../diagnostics/diagnosis/entries.ts'
-import { historyLinesOf } from '../../diagnostics/diagnosis/history-lines.ts'
-import { SOMEBODY } from '../../diagnostics/diagnosis/owners.ts'
-import type { ScopeStatus } from '../../diagnostics/status/of-scope.ts'
+import type { ScopeView, WriteView } from '../../explain/views.ts'
+import type { Diagnosis } from '../../explain/scope/diagnosis.ts'
+import { namesHolder } from '../../explain/scope/entries.ts'
+import { historyLinesOf } from '../../explain/scope/history-lines.ts'
+import { SOMEBODY } from '../../explain/scope/owners.ts'
+import type { ScopeStatus } from '../../explain/status/of-scope.ts'
 import type { Complete } from './explanation.ts'
 import { historyTable } from './history.ts'
 import { paragraph, section, table, type Screen } from './layout.ts'
 import { sanitize } from './sanitize.ts'
 import { showAdvice, showStatements } from './status.ts'
-import { ahead, command, duration } from '../../diagnostics/words.ts'
+import { ahead, command, duration } from '../../explain/words.ts'
 
 const RECENT = 10
 const INDENT = '  '

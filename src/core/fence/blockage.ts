@@ -1,6 +1,6 @@
 /** Says what a newer owner waits for at the barrier. It decides nothing. */
-import { adviseOnSettle } from '../../base/settle-advice.ts'
-import type { SettleCause } from '../../base/settle-cause.ts'
+import { adviseOnSettle } from '../../model/settle-advice.ts'
+import type { SettleCause } from '../../model/settle-cause.ts'
 import type { Barrier } from './barrier.ts'
 import type { Write } from './write.ts'
 

@@ -1,4 +1,4 @@
-import type { Token } from '../../base/token.ts'
+import type { Token } from '../../model/token.ts'
 
 export type Decision =
   /** The write is now in flight. After `decide`, the caller must call `Barrier.turn`. */

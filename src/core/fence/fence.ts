@@ -1,6 +1,6 @@
 import { within, type Clock } from '../../base/clock.ts'
-import type { Sender } from '../../base/sender.ts'
-import type { Token } from '../../base/token.ts'
+import type { Sender } from '../../model/sender.ts'
+import type { Token } from '../../model/token.ts'
 import { raisedByWrite } from '../store/metadata.ts'
 import { StoreError, type LeaseTerms, type Raise, type Raised } from '../store/store.ts'
 import type { Barrier } from './barrier.ts'

@@ -1,4 +1,4 @@
-import type { Token } from '../../base/token.ts'
+import type { Token } from '../../model/token.ts'
 
 /** Whether this replica has a presence in the scope, and what that allows. */
 export type MarkState =

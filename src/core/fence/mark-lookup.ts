@@ -1,5 +1,5 @@
 import { resultWithin, type Clock } from '../../base/clock.ts'
-import type { Token } from '../../base/token.ts'
+import type { Token } from '../../model/token.ts'
 import { ignoreStoreError, type Store } from '../store/store.ts'
 import type { Fence } from './fence.ts'
 

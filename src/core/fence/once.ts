@@ -10,7 +10,7 @@
  * own spending is cached.
  */
 import { randomUUID } from 'node:crypto'
-import type { Token } from '../../base/token.ts'
+import type { Token } from '../../model/token.ts'
 import type { Raised } from '../store/store.ts'
 import type { KnownMark } from './mark-cache.ts'
 import type { PendingWrite } from './pending.ts'

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { DenseSet, type Indexed } from '../../base/dense-set.ts'
-import { longestSettleMs, type SettleRule } from '../../base/settle.ts'
+import { longestSettleMs, type SettleRule } from '../../model/settle.ts'
 
 /** A write that has not ended. See `Admission` for a fenced one. */
 export interface OpenWrite extends Indexed {

@@ -3,7 +3,7 @@
  * processes the queues.
  */
 import type { Clock } from '../../base/clock.ts'
-import type { Token } from '../../base/token.ts'
+import type { Token } from '../../model/token.ts'
 import { YoungMap } from '../../base/young-map.ts'
 import type { LeaseTerms, StoreError } from '../store/store.ts'
 import type { Decision } from './decision.ts'

@@ -1,5 +1,5 @@
 import { within, type Clock } from '../../base/clock.ts'
-import { longestSettleMs, type SettleRule } from '../../base/settle.ts'
+import { longestSettleMs, type SettleRule } from '../../model/settle.ts'
 import type { OpenWrites } from './open-writes.ts'
 import type { Replica } from './replica/replica.ts'
 

@@ -3,7 +3,7 @@
  * reload, or the settings of another replica, may map the same resources to a different scope, or
  * may not fence them.
  */
-import { keptRoutes, type Naming } from '../../base/scope-naming.ts'
+import { keptRoutes, type Naming } from '../../model/scope-naming.ts'
 import type { Replica } from '../fence/replica/replica.ts'
 import type { ScopeRenames } from '../fence/scope-renames.ts'
 import type { LeasableScopes } from '../routing/leasable.ts'

@@ -1,5 +1,5 @@
 /** Checks a request against `clients` and `token.max`, before the fence sees any of its tokens. */
-import { formatToken } from '../../base/token.ts'
+import { formatToken } from '../../model/token.ts'
 import type { Clients } from '../../http/client.ts'
 import { credentialsOf } from '../../http/permissions.ts'
 import type { Claim, Comparison } from './claims.ts'

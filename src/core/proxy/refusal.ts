@@ -2,10 +2,10 @@
  * Describes a refusal for the response, the log and the history, and finds the scopes that caused
  * it. Pure.
  */
-import type { Outcome } from '../../base/outcome.ts'
-import { OVERDUE_TIMEOUTS } from '../../base/settle.ts'
-import type { WriteInfo } from '../../base/sender.ts'
-import { beginsGeneration } from '../../base/token.ts'
+import type { Outcome } from '../../model/outcome.ts'
+import { OVERDUE_TIMEOUTS } from '../../model/settle.ts'
+import type { WriteInfo } from '../../model/sender.ts'
+import { beginsGeneration } from '../../model/token.ts'
 import { isOvertaken } from '../fence/admission.ts'
 import { describeBlockage, longestBlockage, type Blockage } from '../fence/blockage.ts'
 import {

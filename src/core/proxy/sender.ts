@@ -1,4 +1,4 @@
-import type { Sender } from '../../base/sender.ts'
+import type { Sender } from '../../model/sender.ts'
 import type { Clients } from '../../http/client.ts'
 import { readablePath } from '../../http/target.ts'
 import type { Request } from './request.ts'

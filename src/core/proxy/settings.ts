@@ -1,4 +1,4 @@
-import type { Naming } from '../../base/scope-naming.ts'
+import type { Naming } from '../../model/scope-naming.ts'
 import type { Config } from '../../config/config.ts'
 import type { Cors } from '../../http/cors.ts'
 import type { Permissions } from '../../http/permissions.ts'

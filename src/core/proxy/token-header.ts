@@ -1,4 +1,4 @@
-import { formatToken, parseToken } from '../../base/token.ts'
+import { formatToken, parseToken } from '../../model/token.ts'
 import type { Config } from '../../config/config.ts'
 import { parsePresented, type PresentedToken } from '../fence/seal.ts'
 import type { RequestHeaders } from '../../http/headers.ts'

@@ -1,5 +1,5 @@
-import { NO_ROUTE, versionOf, type Naming } from '../../base/scope-naming.ts'
-import { combineSettleRules, type SettleRule } from '../../base/settle.ts'
+import { NO_ROUTE, versionOf, type Naming } from '../../model/scope-naming.ts'
+import { combineSettleRules, type SettleRule } from '../../model/settle.ts'
 import { settleRuleOf } from '../../config/settle.ts'
 import type { OpenWrite } from '../fence/open-writes.ts'
 import type { Plan } from './plan.ts'

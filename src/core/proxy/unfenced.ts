@@ -1,5 +1,5 @@
-import { outcomeOf, type ExchangeFacts } from '../../base/outcome.ts'
-import { settleMsAfter } from '../../base/settle.ts'
+import { outcomeOf, type ExchangeFacts } from '../../model/outcome.ts'
+import { settleMsAfter } from '../../model/settle.ts'
 import type { OpenWrites } from '../fence/open-writes.ts'
 import { forwarded, type ForwardedWrite } from './write-event.ts'
 import type { SendOptions } from './forward.ts'

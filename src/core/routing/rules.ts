@@ -2,7 +2,7 @@
  * The rules that routes impose on a request. A MOVE or COPY can match two routes, and the rules of
  * both then apply. Pure.
  */
-import { combineSettleRules, type SettleRule } from '../../base/settle.ts'
+import { combineSettleRules, type SettleRule } from '../../model/settle.ts'
 import type { Route } from '../../config/config.ts'
 import { bufferBytesOf, settleRuleOf, type WaitSettings } from '../../config/settle.ts'
 import type { CompiledRoute } from './scope.ts'

@@ -6,7 +6,7 @@
  * without a mark. There, tokens up to the floor are stale, and the first lease gets the token after
  * the floor.
  */
-import { FIRST_ISSUED, highest, nextToken, type Token } from '../../base/token.ts'
+import { FIRST_ISSUED, highest, nextToken, type Token } from '../../model/token.ts'
 
 /** If a method fails, it rejects with a `StoreError`, and its outcome is unknown. */
 export interface Maintenance {

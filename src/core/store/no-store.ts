@@ -1,6 +1,6 @@
-import { copyCases, WHY_NO_COPY, type CopyKind } from '../../base/copy-advice.ts'
+import { copyCases, WHY_NO_COPY, type CopyKind } from '../../model/copy-advice.ts'
 import type { Explanation } from '../../base/explanation.ts'
-import { NO_STORE_REMEDY, noStoreCases, WHY_NO_STORE } from '../../base/no-store-advice.ts'
+import { NO_STORE_REMEDY, noStoreCases, WHY_NO_STORE } from '../../model/no-store-advice.ts'
 import { quoted } from '../../base/shell.ts'
 import { NoStoreError } from './store.ts'
 

@@ -7,7 +7,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
 import { codeOf, messageOf } from '../../base/errors.ts'
-import type { Conditions } from '../../base/conditions.ts'
+import type { Conditions } from '../../model/conditions.ts'
 import { readRegularFile } from '../../base/regular-file.ts'
 import { describePath, readFailure } from '../../base/secrets.ts'
 

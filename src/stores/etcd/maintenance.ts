@@ -1,4 +1,4 @@
-import { highest, type Token } from '../../base/token.ts'
+import { highest, type Token } from '../../model/token.ts'
 import {
   OLDER_VERSION,
   type Lowering,

@@ -1,4 +1,4 @@
-import type { Token } from '../../base/token.ts'
+import type { Token } from '../../model/token.ts'
 import type { LeaseRow, MarkRow } from '../../core/store/store.ts'
 import type { KeyValue } from './etcd_pb.ts'
 import type { Send } from './link.ts'

@@ -1,4 +1,4 @@
-import type { Token } from '../../base/token.ts'
+import type { Token } from '../../model/token.ts'
 import type { Commit, LeaseRow, Raise } from '../../core/store/store.ts'
 
 /**

@@ -3,7 +3,7 @@
  * `Commit.presenceDeletes`, `returns` and `raises`. Each part runs in the loop of `changeScopes`,
  * for one `step`. `CONTINUE steps` ends that step.
  */
-import { FIRST_ISSUED, joinToken, MAX_PART } from '../../base/token.ts'
+import { FIRST_ISSUED, joinToken, MAX_PART } from '../../model/token.ts'
 import { SESSION_CHANNEL } from './channels.ts'
 import { DOES, EVICTED_AT, LEADER } from './commit-names.ts'
 import { isGrantSql, PRUNED_VERSION, recordGrants } from './maintenance-schema.ts'

@@ -1,5 +1,5 @@
 import pg from 'pg'
-import type { Token } from '../../base/token.ts'
+import type { Token } from '../../model/token.ts'
 import {
   OLDER_VERSION,
   SCAN_PAGE,

@@ -11,7 +11,7 @@
  */
 import { closeSync, fsyncSync, openSync, readSync, statSync, writeSync } from 'node:fs'
 import type { Database } from 'better-sqlite3'
-import type { CopyKind } from '../../base/copy-advice.ts'
+import type { CopyKind } from '../../model/copy-advice.ts'
 
 /** The ASCII bytes of "fenc". */
 export const APPLICATION_ID = 0x66656e63

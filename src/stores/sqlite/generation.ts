@@ -8,7 +8,7 @@
  * prune. Earlier releases ignore the table.
  */
 import type { Database } from 'better-sqlite3'
-import { highest, joinToken, type Token } from '../../base/token.ts'
+import { highest, joinToken, type Token } from '../../model/token.ts'
 import type { Floors } from '../../core/store/maintenance.ts'
 import { GRANT_TAG } from '../../core/store/metadata.ts'
 import type { KnownTokens } from '../lock-out.ts'

@@ -3,7 +3,7 @@
  * thread.
  */
 import type { Database } from 'better-sqlite3'
-import { highest, joinToken, splitToken, type Token } from '../../base/token.ts'
+import { highest, joinToken, splitToken, type Token } from '../../model/token.ts'
 import {
   SCAN_PAGE,
   type Lowering,

@@ -1,6 +1,6 @@
 /** Merges the marks of two SQLite stores, either of which may have been pruned or resumed. */
 import type { Database } from 'better-sqlite3'
-import { joinToken, splitToken } from '../../base/token.ts'
+import { joinToken, splitToken } from '../../model/token.ts'
 import { mayBePruned } from '../../core/store/maintenance.ts'
 import { isGrant } from '../../core/store/metadata.ts'
 import { raiseGeneration, readGeneration } from './generation.ts'

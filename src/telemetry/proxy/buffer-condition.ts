@@ -1,4 +1,4 @@
-import { ALREADY_LOGGED, type Conditions } from '../../base/conditions.ts'
+import { ALREADY_LOGGED, type Conditions } from '../../model/conditions.ts'
 import type { ThrottledLog } from '../throttled-log.ts'
 
 /** Reports that bodies cannot be buffered, until the last refused one would find room. */

@@ -2,8 +2,8 @@
  * Adds writes, and refused reads, to the history. A request with several scopes gets a separate
  * entry in each.
  */
-import type { Sender, WriteInfo } from '../../base/sender.ts'
-import { READ_RESULTS } from '../../diagnostics/diagnosis/entries.ts'
+import type { Sender, WriteInfo } from '../../model/sender.ts'
+import { READ_RESULTS } from '../../explain/scope/entries.ts'
 import { REFUSALS } from '../../http/problems.ts'
 import type { WriteEvent } from '../../core/proxy/write-event.ts'
 import type { Request } from '../../core/proxy/request.ts'

@@ -2,9 +2,9 @@
  * Logs the requests that the fence refuses, and the writes with an unknown outcome. A request with
  * several scopes gets a separate line for each.
  */
-import type { ExchangeFacts, Outcome } from '../../base/outcome.ts'
-import type { WriteInfo } from '../../base/sender.ts'
-import { formatToken, type Token } from '../../base/token.ts'
+import type { ExchangeFacts, Outcome } from '../../model/outcome.ts'
+import type { WriteInfo } from '../../model/sender.ts'
+import { formatToken, type Token } from '../../model/token.ts'
 import { REFUSALS } from '../../http/problems.ts'
 import type { ForwardedWrite, WriteEvent } from '../../core/proxy/write-event.ts'
 import type { Request } from '../../core/proxy/request.ts'

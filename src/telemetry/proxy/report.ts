@@ -1,11 +1,11 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { ExchangeFacts, Outcome } from '../../base/outcome.ts'
-import type { WriteInfo } from '../../base/sender.ts'
+import type { ExchangeFacts, Outcome } from '../../model/outcome.ts'
+import type { WriteInfo } from '../../model/sender.ts'
 import type { Write } from '../../core/fence/write.ts'
 import { titleOf, type Problem, type ResponseDetails } from '../../http/problems.ts'
 import { TOKEN_SCOPE } from '../../http/scope-header.ts'
 import { logFailure } from '../failure.ts'
-import { OVERLAPPED } from '../../diagnostics/records/types.ts'
+import { OVERLAPPED } from '../../evidence/records/types.ts'
 import type {
   ForwardedWrite,
   Result,

@@ -1,6 +1,6 @@
 import { formatDuration } from '../../base/duration.ts'
-import { announcesWork, longestSettleMs, type SettleRule } from '../../base/settle.ts'
-import { adviseOnSettle } from '../../base/settle-advice.ts'
+import { announcesWork, longestSettleMs, type SettleRule } from '../../model/settle.ts'
+import { adviseOnSettle } from '../../model/settle-advice.ts'
 import type { Request } from '../../core/proxy/request.ts'
 import type { ReportDependencies } from './dependencies.ts'
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { adviceOn } from '../../../src/diagnostics/diagnosis/advice.ts'
-import { situationOf } from '../../../src/diagnostics/diagnosis/situation.ts'
-import { settingsOf } from '../../../src/diagnostics/findings/evidence.ts'
-import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import { adviceOn } from '../../../src/explain/scope/advice.ts'
+import { situationOf } from '../../../src/explain/scope/situation.ts'
+import { settingsOf } from '../../../src/explain/findings/evidence.ts'
+import type { ScopeView } from '../../../src/explain/views.ts'
 import { BULK, declaring, jobs, resultOf } from '../../support/routing/declaring.ts'
 import {
   afterHalfClose,

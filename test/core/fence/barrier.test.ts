@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Token } from '../../../src/base/token.ts'
+import type { Token } from '../../../src/model/token.ts'
 import { Barrier } from '../../../src/core/fence/barrier.ts'
 import { Write } from '../../../src/core/fence/write.ts'
 import { ManualClock } from '../../support/simulation/world.ts'

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Token } from '../../../src/base/token.ts'
+import type { Token } from '../../../src/model/token.ts'
 import type { Decision } from '../../../src/core/fence/decision.ts'
 import { Fence, type FenceSettings } from '../../../src/core/fence/fence.ts'
 import type { Write } from '../../../src/core/fence/write.ts'

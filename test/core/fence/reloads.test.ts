@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { setImmediate as tick } from 'node:timers/promises'
-import type { Digests } from '../../../src/base/scope-naming.ts'
+import type { Digests } from '../../../src/model/scope-naming.ts'
 import type { Admission } from '../../../src/core/fence/admission.ts'
 import { OpenWrites } from '../../../src/core/fence/open-writes.ts'
 import { ScopeRenames } from '../../../src/core/fence/scope-renames.ts'

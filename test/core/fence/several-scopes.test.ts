@@ -1,8 +1,8 @@
 /** `Admission` and `OpenWrites` on a real fence, without HTTP. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { SettleRule } from '../../../src/base/settle.ts'
-import type { Token } from '../../../src/base/token.ts'
+import type { SettleRule } from '../../../src/model/settle.ts'
+import type { Token } from '../../../src/model/token.ts'
 import { Admission, observe, type AdmissionRules } from '../../../src/core/fence/admission.ts'
 import { OpenWrites } from '../../../src/core/fence/open-writes.ts'
 import { Write } from '../../../src/core/fence/write.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
-import { MAX_PART, formatToken, joinToken, type Token } from '../../../src/base/token.ts'
+import { MAX_PART, formatToken, joinToken, type Token } from '../../../src/model/token.ts'
 import { Write } from '../../../src/core/fence/write.ts'
 import type { Store } from '../../../src/core/store/store.ts'
 import { allLeases, raise } from '../../support/stores/session.ts'

@@ -11,7 +11,7 @@ import {
   type Effect,
   type Event,
 } from '../../../src/core/lease/lease.ts'
-import type { Token } from '../../../src/base/token.ts'
+import type { Token } from '../../../src/model/token.ts'
 import { haveSameRetryTag, newLeaseId } from '../../../src/core/lease/id.ts'
 import type { LeaseRow } from '../../../src/core/store/store.ts'
 import { LIMITS, Scope } from './scope.ts'

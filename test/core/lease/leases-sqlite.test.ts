@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
-import { formatToken, type Token } from '../../../src/base/token.ts'
+import { formatToken, type Token } from '../../../src/model/token.ts'
 import { openStore } from '../../../src/stores/open.ts'
 import type { Store } from '../../../src/core/store/store.ts'
 import { QUIET, raise } from '../../support/stores/session.ts'

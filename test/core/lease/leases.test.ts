@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { formatToken, type Token } from '../../../src/base/token.ts'
+import { formatToken, type Token } from '../../../src/model/token.ts'
 import { Write } from '../../../src/core/fence/write.ts'
 import { NotLeader, type Leases } from '../../../src/core/lease/leases.ts'
 import { StoreError, type Store } from '../../../src/core/store/store.ts'

@@ -1,9 +1,9 @@
 /** What the leader decides about a valid request, without a server: its terms, its scope's name, and its response. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import type { Token } from '../../../src/base/token.ts'
+import type { Token } from '../../../src/model/token.ts'
 import type { Replica } from '../../../src/core/fence/replica/replica.ts'
-import type { Digests } from '../../../src/base/scope-naming.ts'
+import type { Digests } from '../../../src/model/scope-naming.ts'
 import type { ScopeRenames } from '../../../src/core/fence/scope-renames.ts'
 import { Write } from '../../../src/core/fence/write.ts'
 import type {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import type { ScopeView } from '../../../src/explain/views.ts'
 import { readablePath } from '../../../src/http/target.ts'
 import { getJson } from '../../support/admin/ask.ts'
 import { startProxy, startUpstream, temporaryFolder, until, write } from '../../support/harness.ts'

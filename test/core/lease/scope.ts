@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Token } from '../../../src/base/token.ts'
+import type { Token } from '../../../src/model/token.ts'
 import {
   FREE,
   step,

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { formatToken, type Token } from '../../../src/base/token.ts'
+import { formatToken, type Token } from '../../../src/model/token.ts'
 import { Barrier } from '../../../src/core/fence/barrier.ts'
 import { Fence } from '../../../src/core/fence/fence.ts'
 import { Replica } from '../../../src/core/fence/replica/replica.ts'

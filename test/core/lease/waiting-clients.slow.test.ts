@@ -1,9 +1,9 @@
 /** The history has a refusal only for a client that has stopped asking for the lease. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import type { ScopeView } from '../../../src/explain/views.ts'
 import { FencingClient, LeaseHeldError } from '../../../src/client/client.ts'
-import type { HistoryEntry } from '../../../src/diagnostics/history/history.ts'
+import type { HistoryEntry } from '../../../src/evidence/history/history.ts'
 import { getJson } from '../../support/admin/ask.ts'
 import { giveUp } from '../../support/admin/give-up.ts'
 import { startUpstream, until, type TestProxy } from '../../support/harness.ts'

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import http from 'node:http'
 import { describe, test, type TestContext } from 'node:test'
 import type { Config } from '../../../src/config/config.ts'
-import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import type { ScopeView } from '../../../src/explain/views.ts'
 import {
   ROUTE,
   connect,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { describe, test, type TestContext } from 'node:test'
 import { StoreError } from '../../../src/core/store/store.ts'
-import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import type { ScopeView } from '../../../src/explain/views.ts'
 import { getJson } from '../../support/admin/ask.ts'
 import {
   problem,

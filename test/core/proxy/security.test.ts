@@ -25,7 +25,7 @@ import { SILENT } from '../../support/simulation/world.ts'
 import { monotonicClock } from '../../../src/base/clock.ts'
 import { Seals } from '../../../src/core/fence/seal.ts'
 import { openStore } from '../../../src/stores/open.ts'
-import type { Token } from '../../../src/base/token.ts'
+import type { Token } from '../../../src/model/token.ts'
 
 /** The threat model of SECURITY.md: what is trusted, and what an attacker can and cannot do. */
 

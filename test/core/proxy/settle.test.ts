@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
-import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import type { ScopeView } from '../../../src/explain/views.ts'
 import {
   STREAMING,
   ROUTE,

@@ -5,7 +5,7 @@ import type { ServerResponse } from 'node:http'
 import { connect } from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Overview } from '../../../src/diagnostics/views.ts'
+import type { Overview } from '../../../src/explain/views.ts'
 import { getJson } from '../../support/admin/ask.ts'
 import {
   ROUTE,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Token } from '../../../src/base/token.ts'
+import type { Token } from '../../../src/model/token.ts'
 import { parsePresented, Seals } from '../../../src/core/fence/seal.ts'
 import { Write } from '../../../src/core/fence/write.ts'
 import type { Claim, Claims } from '../../../src/core/proxy/claims.ts'

@@ -11,7 +11,7 @@ import { namingOf } from '../../../src/core/routing/naming.ts'
 import { Routes } from '../../../src/core/routing/route.ts'
 import { hides, knownPartOf, readingsIn, spanIn } from '../../../src/core/routing/shape.ts'
 import { TemplateIndex } from '../../../src/core/routing/template-index.ts'
-import { hiddenRoutes } from '../../../src/diagnostics/routes/warnings.ts'
+import { hiddenRoutes } from '../../../src/explain/routes/warnings.ts'
 import { load } from '../../support/routing/configured.ts'
 
 const RUNS = { numRuns: 300 }

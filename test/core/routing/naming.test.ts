@@ -1,7 +1,7 @@
 /** Which changes of `declare` rename nothing. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { onlyAdds } from '../../../src/base/scope-naming.ts'
+import { onlyAdds } from '../../../src/model/scope-naming.ts'
 import type { Route } from '../../../src/config/config.ts'
 import { describeNaming } from '../../../src/core/routing/naming.ts'
 import { ROUTE } from '../../support/harness.ts'

@@ -7,9 +7,9 @@ import { RequestHeaders } from '../../../src/http/headers.ts'
 import { Planner } from '../../../src/core/proxy/plan.ts'
 import { tokenHeaderOf } from '../../../src/core/proxy/token-header.ts'
 import { LeasableScopes } from '../../../src/core/routing/leasable.ts'
-import { suggestRoutes } from '../../../src/diagnostics/suggest/suggest.ts'
-import type { UnroutedWrite } from '../../../src/diagnostics/suggest/writes.ts'
-import { hiddenRoutes, nestedScopes } from '../../../src/diagnostics/routes/warnings.ts'
+import { suggestRoutes } from '../../../src/explain/suggest/suggest.ts'
+import type { UnroutedWrite } from '../../../src/explain/suggest/writes.ts'
+import { hiddenRoutes, nestedScopes } from '../../../src/explain/routes/warnings.ts'
 
 export const UUID = '0b1e6c52-7d0a-4c3e-9f55-2a6d1c8e4b70'
 export const ALL = "{ path: '/**' }"

@@ -4,7 +4,7 @@
  * The head of a write, each part of its body and each WebSocket message is an *effect*. The API applies it some time
  * after it has arrived, even if the rest of the request never comes.
  */
-import { formatToken, type Token } from '../../../src/base/token.ts'
+import { formatToken, type Token } from '../../../src/model/token.ts'
 import { NEVER_FORWARDED } from '../rules.ts'
 import { Adoption } from './adoption.ts'
 import type { Response } from './client.ts'

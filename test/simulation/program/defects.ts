@@ -1,7 +1,7 @@
 /** Proxies with one deliberate defect each. The simulation must find them all, or its silence would prove nothing. */
 import fs from 'node:fs'
 import { monotonicClock } from '../../../src/base/clock.ts'
-import type { Token } from '../../../src/base/token.ts'
+import type { Token } from '../../../src/model/token.ts'
 import { Barrier } from '../../../src/core/fence/barrier.ts'
 import { Replica, type PeerHooks } from '../../../src/core/fence/replica/replica.ts'
 import type { Write } from '../../../src/core/fence/write.ts'
@@ -12,7 +12,7 @@ import { createForwarder } from '../../../src/core/proxy/upstream/http1/forward.
 import { ExchangeTimeouts } from '../../../src/core/proxy/upstream/http1/timeouts.ts'
 import { ReadAhead, Upload } from '../../../src/core/proxy/upstream/upload.ts'
 import type { Builders } from '../../../src/server/builders.ts'
-import type { History } from '../../../src/diagnostics/history/history.ts'
+import type { History } from '../../../src/evidence/history/history.ts'
 import type { Store } from '../../../src/core/store/store.ts'
 import { withCalls } from '../../support/store.ts'
 import * as stores from '../torture/broken/stores.ts'

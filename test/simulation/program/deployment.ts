@@ -1,8 +1,8 @@
 /** The program for scripts: default settings, one scope, and an API that is as slow as the settings allow. */
 import http, { type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
-import type { Finding } from '../../../src/diagnostics/findings/finding.ts'
-import type { Overview } from '../../../src/diagnostics/views.ts'
+import type { Finding } from '../../../src/explain/findings/finding.ts'
+import type { Overview } from '../../../src/explain/views.ts'
 import type { Grant } from '../../../src/core/lease/schemas.ts'
 import { Random } from '../../support/simulation/random.ts'
 import { call, type Call, type Response } from './client.ts'

@@ -1,5 +1,5 @@
 /** Failures, and what operators do to running replicas. Several can overlap. */
-import { formatToken } from '../../../src/base/token.ts'
+import { formatToken } from '../../../src/model/token.ts'
 import { call } from './client.ts'
 import type { Slot } from './cluster.ts'
 import { json, nextExternal } from './ownership.ts'

@@ -1,6 +1,6 @@
 /** How a worker becomes the owner of a scope: with a token from elsewhere, or with the proxy's lease. */
 import { parseDuration } from '../../../src/base/duration.ts'
-import { formatToken, joinToken, parseToken, type Token } from '../../../src/base/token.ts'
+import { formatToken, joinToken, parseToken, type Token } from '../../../src/model/token.ts'
 import type { Grant } from '../../../src/core/lease/schemas.ts'
 import type { Ownership } from './checker.ts'
 import type { Response } from './client.ts'

@@ -2,7 +2,7 @@
  * A history of `prune --below`. Workers run ever new jobs with tokens from one counter, while an operator prunes and
  * replicas fail. Former owners come back with the tokens of pruned jobs. The checker's ordinary rules judge the result.
  */
-import { formatToken, joinToken, type Token } from '../../../src/base/token.ts'
+import { formatToken, joinToken, type Token } from '../../../src/model/token.ts'
 import type { Ownership } from './checker.ts'
 import { call } from './client.ts'
 import { end, inflictFaults } from './faults.ts'

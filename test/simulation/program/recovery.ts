@@ -1,7 +1,7 @@
 /** `reset` and `store resume`, as their pages describe them. The workers go on meanwhile. */
 import Database from 'better-sqlite3'
 import { retain } from '../../../src/base/sqlite-objects.ts'
-import { joinToken } from '../../../src/base/token.ts'
+import { joinToken } from '../../../src/model/token.ts'
 import { MemoryStore } from '../../support/stores/memory.ts'
 import { reset } from '../../../src/stores/reset.ts'
 import { resume, type ResumeRequest } from '../../../src/stores/resume.ts'

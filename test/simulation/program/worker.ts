@@ -1,5 +1,5 @@
 /** A worker. It takes scopes, reads and writes in many ways, stalls, gives up, and returns with old tokens. */
-import { formatToken, type Token } from '../../../src/base/token.ts'
+import { formatToken, type Token } from '../../../src/model/token.ts'
 import { CLOSE_FRAME, PLAN, TEXT_FRAME } from './api.ts'
 import type { Ownership } from './checker.ts'
 import type { Connection } from './client.ts'

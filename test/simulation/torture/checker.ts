@@ -1,4 +1,4 @@
-import { formatToken, parseToken, type Token } from '../../../src/base/token.ts'
+import { formatToken, parseToken, type Token } from '../../../src/model/token.ts'
 import { NEVER_FORWARDED, type Rule } from '../rules.ts'
 import type { Happening } from './history.ts'
 import { followPruning } from './pruning.ts'

@@ -1,4 +1,4 @@
-import { formatToken, joinToken } from '../../../src/base/token.ts'
+import { formatToken, joinToken } from '../../../src/model/token.ts'
 import { LEASE_MS } from './settings.ts'
 import { now, type NewEvent } from './history.ts'
 import type { Random } from '../../support/simulation/random.ts'

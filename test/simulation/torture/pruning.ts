@@ -1,5 +1,5 @@
 /** With `--prune`, the workers move from one group of scopes to the next. The others rest, and get pruned. */
-import { parseToken } from '../../../src/base/token.ts'
+import { parseToken } from '../../../src/model/token.ts'
 import type { Violation } from './checker.ts'
 import { now, type Happening } from './history.ts'
 

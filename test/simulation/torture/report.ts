@@ -1,7 +1,7 @@
 import { RULES } from '../rules.ts'
 import { stretch, type Violation } from './checker.ts'
 import type { Happening } from './history.ts'
-import { parseToken } from '../../../src/base/token.ts'
+import { parseToken } from '../../../src/model/token.ts'
 import { followPruning } from './pruning.ts'
 import type { Options, Outcome } from './run.ts'
 import { byScope } from './several.ts'

@@ -1,6 +1,6 @@
 /** What it means that a fixture opens whole. */
 import assert from 'node:assert/strict'
-import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import type { ScopeView } from '../../../src/explain/views.ts'
 import { getJson, told } from '../../support/admin/ask.ts'
 import { CLI } from '../../support/built.ts'
 import { stop } from '../../support/cli/operator.ts'

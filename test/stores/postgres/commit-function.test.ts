@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { COMMIT_SQL, commitSql } from '../../tools/commit-sql.ts'
+import { COMMIT_SQL, commitSql } from '../../scripts/commit-sql.ts'
 
 test('commit.generated.sql matches the current PostgreSQL commit function', () => {
   assert.equal(

@@ -1,6 +1,6 @@
 /** Fills and reads the tables of a SQLite store directly. A row is its scope and its token, such as `/a 1.5`. */
 import type { Database } from 'better-sqlite3'
-import { formatToken, joinToken, splitToken } from '../../../src/base/token.ts'
+import { formatToken, joinToken, splitToken } from '../../../src/model/token.ts'
 import { token } from '../../support/stores/session.ts'
 
 type Table = 'marks' | 'leases' | 'left_behind' | 'last_grants'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import http from 'node:http'
 import path from 'node:path'
-import type { Problem } from '../../../src/diagnostics/views.ts'
+import type { Problem } from '../../../src/explain/views.ts'
 import { request, type HttpResponse, type TestProxy } from '../harness.ts'
 
 /** Requests as an operator's tools send them. */

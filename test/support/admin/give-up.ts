@@ -1,5 +1,5 @@
 import type { TestContext } from 'node:test'
-import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import type { ScopeView } from '../../../src/explain/views.ts'
 import { connect, until, type TestProxy } from '../harness.ts'
 import { getJson } from './ask.ts'
 

@@ -1,5 +1,5 @@
 /** Pods for each row of "Pods that are refused" in the manual. */
-import type { Pod } from '../../../src/kubernetes/model/pod.ts'
+import type { Pod } from '../../../src/tools/kubernetes/model/pod.ts'
 import { APP, podOf, type Parts } from './samples.ts'
 
 interface RiskyPod {

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
-import { decide, type Decision, type Injected } from '../../../src/kubernetes/inject/patch.ts'
+import { decide, type Decision, type Injected } from '../../../src/tools/kubernetes/inject/patch.ts'
 import {
   findContainer,
   readPod,
   type Container,
   type Pod,
-} from '../../../src/kubernetes/model/pod.ts'
-import type { Injector } from '../../../src/kubernetes/inject/settings.ts'
+} from '../../../src/tools/kubernetes/model/pod.ts'
+import type { Injector } from '../../../src/tools/kubernetes/inject/settings.ts'
 import { applyPatch } from './rfc6902.ts'
 
 export const INJECTOR: Injector = {
@@ -92,7 +92,7 @@ export function containerOf(pod: Pod, name: string): Container {
   return placed.container
 }
 
-const FOLDER = path.resolve('test/kubernetes/inject/admissionreviews')
+const FOLDER = path.resolve('test/tools/kubernetes/inject/admissionreviews')
 
 export interface Review {
   readonly file: string

@@ -1,8 +1,8 @@
 /** The commands for manifests, with a string as their input and their output. */
 import * as commands from '../../../src/cli/commands/inject-run.ts'
-import * as audit from '../../../src/kubernetes/audit/check.ts'
-import type { Injector } from '../../../src/kubernetes/inject/settings.ts'
-import * as manifest from '../../../src/kubernetes/manifest.ts'
+import * as audit from '../../../src/tools/kubernetes/audit/check.ts'
+import type { Injector } from '../../../src/tools/kubernetes/inject/settings.ts'
+import * as manifest from '../../../src/tools/kubernetes/manifest.ts'
 
 export const inputOf = (text: string) => [{ name: 'standard input', bytes: Buffer.from(text) }]
 

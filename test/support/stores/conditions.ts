@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
-import { formatToken } from '../../../src/base/token.ts'
+import { formatToken } from '../../../src/model/token.ts'
 import type { LeaseRow, Store } from '../../../src/core/store/store.ts'
 import { EXTERNAL, GRANTED, join } from './maintenance.ts'
 import { allLeases, raise, terms, token } from './session.ts'

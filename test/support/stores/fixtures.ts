@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { gunzipSync } from 'node:zlib'
-import type { HistoryEntry } from '../../../src/diagnostics/history/history.ts'
+import type { HistoryEntry } from '../../../src/evidence/history/history.ts'
 import type { Leased } from '../lease/asks.ts'
 
 export const FIXTURES = path.resolve('test/fixtures')

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
-import { MAX_PART } from '../../../src/base/token.ts'
+import { MAX_PART } from '../../../src/model/token.ts'
 import { SCAN_PAGE } from '../../../src/core/store/maintenance.ts'
 import { migrate } from '../../../src/stores/migrate.ts'
 import { batches } from '../../../src/core/store/pages.ts'

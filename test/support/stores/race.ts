@@ -10,7 +10,7 @@ import {
   type Raised,
   type RefusedCommit,
 } from '../../../src/core/store/store.ts'
-import type { Token } from '../../../src/base/token.ts'
+import type { Token } from '../../../src/model/token.ts'
 import { LIMITS, raise, Replica } from './session.ts'
 
 /**

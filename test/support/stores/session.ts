@@ -12,7 +12,7 @@ import type {
   SharedStore,
   StoreEvents,
 } from '../../../src/core/store/store.ts'
-import { parseToken, type Token } from '../../../src/base/token.ts'
+import { parseToken, type Token } from '../../../src/model/token.ts'
 
 /** A replica as its store sees it: one session. */
 export class Replica {

@@ -1,6 +1,6 @@
 /** The deployment in which the fixtures were written, and in which they are opened. */
 import type { FileSettings } from '../../../src/config/config.ts'
-import type { ScopeList } from '../../../src/diagnostics/views.ts'
+import type { ScopeList } from '../../../src/explain/views.ts'
 import { getJson } from '../admin/ask.ts'
 import { request, startUpstream, temporaryFolder, until, type Lifetime } from '../harness.ts'
 import { renew } from '../lease/asks.ts'

@@ -4,7 +4,7 @@ import { writeFile } from 'node:fs/promises'
 import { test } from 'node:test'
 import { build } from 'esbuild'
 import { startProxy, startUpstream, temporaryFolder } from '../../support/harness.ts'
-import { startBrowser, withoutBrowser } from '../ui/browser.ts'
+import { startBrowser, withoutBrowser } from '../page/browser.ts'
 
 const WORK = `async (url) => {
   const client = new fencing.FencingClient(url, { key: 'secret' })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
-import { containersOf, findContainer, type Pod } from '../../../src/kubernetes/model/pod.ts'
+import { containersOf, findContainer, type Pod } from '../../../src/tools/kubernetes/model/pod.ts'
 import { until } from '../../support/harness.ts'
 import {
   careless,
@@ -8,7 +8,7 @@ import {
   istio,
   linkerd,
   type OtherInjector,
-} from '../../kubernetes/inject/injectors.ts'
+} from '../../tools/kubernetes/inject/injectors.ts'
 import {
   APP,
   containerOf,

@@ -5,7 +5,7 @@ import path from 'node:path'
 import type { TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { listenOn } from '../../support/harness.ts'
-import type { OtherInjector } from '../../kubernetes/inject/injectors.ts'
+import type { OtherInjector } from '../../tools/kubernetes/inject/injectors.ts'
 import { parsePod } from '../../support/kubernetes/samples.ts'
 
 const run = promisify(execFile)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { version } from '../../../src/base/version.ts'
-import { containersOf, type Pod } from '../../../src/kubernetes/model/pod.ts'
+import { containersOf, type Pod } from '../../../src/tools/kubernetes/model/pod.ts'
 import { at } from '../../support/kubernetes/objects.ts'
 import {
   APP,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import type { FileSettings } from '../../../src/config/config.ts'
-import type { Overview } from '../../../src/diagnostics/views.ts'
+import type { Overview } from '../../../src/explain/views.ts'
 import { getJson } from '../../support/admin/ask.ts'
 import { command, stop } from '../../support/cli/operator.ts'
 import { NO_ETCD, startEtcd } from '../../support/stores/etcd/server.ts'

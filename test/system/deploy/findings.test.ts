@@ -5,7 +5,7 @@ import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
-import { METRIC_KINDS } from '../../../src/diagnostics/findings/conclude.ts'
+import { METRIC_KINDS } from '../../../src/explain/findings/conclude.ts'
 import { request, startProxy, startUpstream, temporaryFolder } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 

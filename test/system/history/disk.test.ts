@@ -4,11 +4,11 @@ import path from 'node:path'
 import { after, afterEach, describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
 import { retain } from '../../../src/base/sqlite-objects.ts'
-import type { NewEvent } from '../../../src/diagnostics/history/history.ts'
-import type { Token } from '../../../src/base/token.ts'
+import type { NewEvent } from '../../../src/evidence/history/history.ts'
+import type { Token } from '../../../src/model/token.ts'
 import { createFaultyDisk, noFaultyDisk } from '../../support/faults/disk.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
-import { historyApart, patiently } from '../../diagnostics/history/apart.ts'
+import { historyApart, patiently } from '../../evidence/history/apart.ts'
 
 const write = (scope: string): NewEvent => ({ event: 'write', scope, token: 41n as Token })
 

@@ -4,7 +4,7 @@ import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
-import { redirectRules } from '../../../src/kubernetes/inject/redirect.ts'
+import { redirectRules } from '../../../src/tools/kubernetes/inject/redirect.ts'
 import { freePort } from '../../support/free-port.ts'
 import { request, startUpstream, until, write } from '../../support/harness.ts'
 

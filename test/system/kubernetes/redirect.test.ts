@@ -3,7 +3,7 @@ import { execFile, spawn, spawnSync, type ChildProcess } from 'node:child_proces
 import { once } from 'node:events'
 import { describe, test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
-import { iptablesScript, redirectRules } from '../../../src/kubernetes/inject/redirect.ts'
+import { iptablesScript, redirectRules } from '../../../src/tools/kubernetes/inject/redirect.ts'
 import { until } from '../../support/harness.ts'
 import { skipReason } from '../../support/needs.ts'
 

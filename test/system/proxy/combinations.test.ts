@@ -7,7 +7,7 @@ import http from 'node:http'
 import { test, type TestContext } from 'node:test'
 import { WebSocketServer } from 'ws'
 import type { FileSettings } from '../../../src/config/config.ts'
-import { startRun } from '../../run/wrapper.ts'
+import { startRun } from '../../tools/run/wrapper.ts'
 import { freePort } from '../../support/free-port.ts'
 import {
   listenOn,

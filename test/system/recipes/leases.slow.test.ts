@@ -14,7 +14,7 @@ import {
   until,
 } from '../../support/harness.ts'
 import { numberOf } from '../../support/lease/asks.ts'
-import { startRun } from '../../run/wrapper.ts'
+import { startRun } from '../../tools/run/wrapper.ts'
 import { lacking } from '../../support/needs.ts'
 import { pause } from '../../support/pause.ts'
 import { layOutClient } from '../../../deploy/release/packages.ts'

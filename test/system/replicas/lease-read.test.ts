@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, test, type TestContext } from 'node:test'
 import { command, runJob, stop } from '../../support/cli/operator.ts'
-import { conditionsOf } from '../../support/diagnostics/conditions.ts'
+import { conditionsOf } from '../../support/explain/conditions.ts'
 import { until, write } from '../../support/harness.ts'
 import { acquire, leased, lookUp, renew } from '../../support/lease/asks.ts'
 import type { Started } from '../../support/program.ts'

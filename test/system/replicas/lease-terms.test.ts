@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { ScopeView } from '../../../src/diagnostics/views.ts'
+import type { ScopeView } from '../../../src/explain/views.ts'
 import { getJson, told } from '../../support/admin/ask.ts'
 import { acquire, isProblem, leased, release, renew } from '../../support/lease/asks.ts'
 import { until, write } from '../../support/harness.ts'

@@ -1,8 +1,8 @@
 /** During a rolling update, the last release and this build share a store. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import type { HistoryEntry } from '../../../src/diagnostics/history/history.ts'
-import type { Overview } from '../../../src/diagnostics/views.ts'
+import type { HistoryEntry } from '../../../src/evidence/history/history.ts'
+import type { Overview } from '../../../src/explain/views.ts'
 import { getJson } from '../../support/admin/ask.ts'
 import { CLI } from '../../support/built.ts'
 import { command } from '../../support/cli/operator.ts'

@@ -1,7 +1,7 @@
 /** An upgrade and a rollback keep the records. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Overview } from '../../../src/diagnostics/views.ts'
+import type { Overview } from '../../../src/explain/views.ts'
 import { getJson } from '../../support/admin/ask.ts'
 import { CLI } from '../../support/built.ts'
 import { historyWritten, stop } from '../../support/cli/operator.ts'

@@ -1,7 +1,7 @@
 /** `run --token` behind an nginx that changes the proxy's responses. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { SCOPE, startFence, startRun } from '../../run/wrapper.ts'
+import { SCOPE, startFence, startRun } from '../../tools/run/wrapper.ts'
 import { write } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
 import { NGINX_FILES, NGINX_PACKAGES, startNginx } from '../../support/nginx.ts'

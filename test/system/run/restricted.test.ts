@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { test } from 'node:test'
-import { SCOPE, startFence, startRun } from '../../run/wrapper.ts'
+import { SCOPE, startFence, startRun } from '../../tools/run/wrapper.ts'
 import { startProxy, until } from '../../support/harness.ts'
 import { lacking, skipReason } from '../../support/needs.ts'
 

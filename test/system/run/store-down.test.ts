@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SCOPE, startRun } from '../../run/wrapper.ts'
+import { SCOPE, startRun } from '../../tools/run/wrapper.ts'
 import { lookUp } from '../../support/lease/asks.ts'
 import { WITHOUT_POSTGRES, startPostgres } from '../../support/stores/postgres/server.ts'
 import { startUpstream, until } from '../../support/harness.ts'

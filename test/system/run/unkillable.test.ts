@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { describe, test, type TestContext } from 'node:test'
-import { EXIT } from '../../../src/run/exit.ts'
-import { SCOPE, startFence, startRun } from '../../run/wrapper.ts'
+import { EXIT } from '../../../src/tools/run/exit.ts'
+import { SCOPE, startFence, startRun } from '../../tools/run/wrapper.ts'
 import { write } from '../../support/harness.ts'
 import { skipReason } from '../../support/needs.ts'
 

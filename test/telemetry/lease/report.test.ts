@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createLog } from '../../../src/base/log.ts'
-import type { History } from '../../../src/diagnostics/history/history.ts'
+import type { History } from '../../../src/evidence/history/history.ts'
 import { reportLeases } from '../../../src/telemetry/lease/report.ts'
 import { createMetrics } from '../../../src/telemetry/metrics.ts'
 import { Scope } from '../../core/lease/scope.ts'

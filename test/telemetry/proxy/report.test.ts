@@ -1,7 +1,7 @@
 /** What the client, the log, the history and the metrics get for each end of a write. */
 import { test } from 'node:test'
-import { outcomeOf, type ExchangeFacts } from '../../../src/base/outcome.ts'
-import type { Token } from '../../../src/base/token.ts'
+import { outcomeOf, type ExchangeFacts } from '../../../src/model/outcome.ts'
+import type { Token } from '../../../src/model/token.ts'
 import { Write } from '../../../src/core/fence/write.ts'
 import type { Clients } from '../../../src/http/client.ts'
 import type { Refusal } from '../../../src/http/problems.ts'
@@ -16,7 +16,7 @@ import { respondToWrite } from '../../../src/core/proxy/response.ts'
 import { describeSender } from '../../../src/core/proxy/sender.ts'
 import type { Request } from '../../../src/core/proxy/request.ts'
 import { ThrottledLog } from '../../../src/telemetry/throttled-log.ts'
-import { resultOf } from '../../../src/diagnostics/records/result.ts'
+import { resultOf } from '../../../src/evidence/records/result.ts'
 import {
   forwarded,
   disconnected,

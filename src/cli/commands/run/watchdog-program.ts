@@ -8,7 +8,7 @@
  * its input, it must fail, so that the shell ends the command's process group.
  */
 import { text } from 'node:stream/consumers'
-import { Processes } from '../../../run/processes.ts'
+import { Processes } from '../../../tools/run/processes.ts'
 
 const [graceMs, watchdogPid = process.pid] = process.argv.slice(2)
 

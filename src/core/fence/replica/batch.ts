@@ -1,5 +1,5 @@
 import type { Commit, LeaseRow, Raise, Raised, StoreError } from '../../store/store.ts'
-import type { Token } from '../../../base/token.ts'
+import type { Token } from '../../../model/token.ts'
 
 /** A change to commit, with its caller's callbacks. */
 export type Change =

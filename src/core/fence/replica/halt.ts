@@ -6,8 +6,8 @@
  * and replaces the sealing key. The evidence is therefore a floor above every floor that the
  * replica has seen, in a store that contains neither the replica's last session nor the old key.
  */
-import { highest, type Token } from '../../../base/token.ts'
-import { keepStopped } from '../../../base/stop-advice.ts'
+import { highest, type Token } from '../../../model/token.ts'
+import { keepStopped } from '../../../model/stop-advice.ts'
 import type { Inspection, RefusedCommit, SharedStore } from '../../store/store.ts'
 
 export const MARKS_MISSING = `the store has lost marks, so stale writes could pass, even after a restore. When you stop the replicas, ${keepStopped('them')}. If it is only the wrong store, and no new owner has written with it, stop all replicas before the right one returns, and wait for as long as the API can take to apply a write before you start them. Otherwise, or if that is too late, stop them, give the workers and token.max a generation N above that of every token so far, and then run: fencing-proxy store resume --generation N`

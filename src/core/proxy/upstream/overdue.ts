@@ -1,4 +1,4 @@
-import type { EndedBy } from '../../../base/outcome.ts'
+import type { EndedBy } from '../../../model/outcome.ts'
 
 interface Overdue {
   abortFor(endedBy: EndedBy): void

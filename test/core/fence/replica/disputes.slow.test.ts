@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as tick } from 'node:timers/promises'
-import type { Naming } from '../../../../src/base/scope-naming.ts'
+import type { Naming } from '../../../../src/model/scope-naming.ts'
 import { OpenWrites, type OpenWrite } from '../../../../src/core/fence/open-writes.ts'
 import { Disputes } from '../../../../src/core/fence/replica/disputes.ts'
 import { ScopeRenames } from '../../../../src/core/fence/scope-renames.ts'

@@ -1,7 +1,7 @@
 /** A route that passes or observes must not change how the renames of another route end. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Naming } from '../../../../src/base/scope-naming.ts'
+import type { Naming } from '../../../../src/model/scope-naming.ts'
 import { OpenWrites } from '../../../../src/core/fence/open-writes.ts'
 import { Disputes } from '../../../../src/core/fence/replica/disputes.ts'
 import { ScopeRenames } from '../../../../src/core/fence/scope-renames.ts'

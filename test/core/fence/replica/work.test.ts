@@ -1,7 +1,7 @@
 /** How much work replicas give their store. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Token } from '../../../../src/base/token.ts'
+import type { Token } from '../../../../src/model/token.ts'
 import { Fence, type FenceSettings } from '../../../../src/core/fence/fence.ts'
 import { Changes } from '../../../../src/core/fence/replica/batch.ts'
 import type { Commit, Store } from '../../../../src/core/store/store.ts'

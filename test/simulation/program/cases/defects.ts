@@ -1,13 +1,13 @@
 /** Proxies that wait too briefly, or lose a mark at a change of the settings. Each is found by one case. */
 import { mock } from 'node:test'
-import type { ExchangeFacts } from '../../../../src/base/outcome.ts'
+import type { ExchangeFacts } from '../../../../src/model/outcome.ts'
 import { Election } from '../../../../src/core/fence/replica/election.ts'
 import { Protocol } from '../../../../src/core/fence/replica/protocol.ts'
 import type { Outgoing } from '../../../../src/core/proxy/upstream/exchange.ts'
 import { OverdueWrites } from '../../../../src/core/proxy/upstream/overdue.ts'
 import { formatSessionInfo, type SessionInfo } from '../../../../src/core/store/metadata.ts'
 import type { Store } from '../../../../src/core/store/store.ts'
-import type { History } from '../../../../src/diagnostics/history/history.ts'
+import type { History } from '../../../../src/evidence/history/history.ts'
 import type { CASE_SEEDS } from '../../../support/simulation/seeds.ts'
 import { withCalls } from '../../../support/store.ts'
 import {

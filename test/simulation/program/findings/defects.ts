@@ -1,5 +1,5 @@
 /** Proxies whose findings have one deliberate defect each. The rules must find them all. */
-import type { RecordFile } from '../../../../src/diagnostics/history/history.ts'
+import type { RecordFile } from '../../../../src/evidence/history/history.ts'
 import { withFacts } from '../../torture/broken/variants.ts'
 import type { Defect as ProgramDefect } from '../defects.ts'
 

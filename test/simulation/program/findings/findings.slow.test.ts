@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import path from 'node:path'
 import { test } from 'node:test'
-import { stage } from '../../../support/diagnostics/stage.ts'
+import { stage } from '../../../support/explain/stage.ts'
 import { simulateFindings } from '../command.ts'
 
 test('random sequences test every claim about the findings, and break none', async () => {

@@ -1,5 +1,5 @@
 /** What `status` must say of a ledger. Each claim has a premise, and a run fails if one never held. */
-import type { Finding } from '../../../../src/diagnostics/findings/finding.ts'
+import type { Finding } from '../../../../src/explain/findings/finding.ts'
 import { Evidence, MANY, SURELY_ENDED_MS } from './evidence.ts'
 import {
   CATCH_ALL,

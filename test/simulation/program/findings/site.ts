@@ -9,8 +9,8 @@ import {
   describeStatus,
   summarizeStatus,
   type Status,
-} from '../../../../src/diagnostics/status/status.ts'
-import type { Overview } from '../../../../src/diagnostics/views.ts'
+} from '../../../../src/explain/status/status.ts'
+import type { Overview } from '../../../../src/explain/views.ts'
 import { showStatus } from '../../../../src/cli/output/status.ts'
 import { call, type Call, type Response } from '../client.ts'
 import { Cluster, type Slot } from '../cluster.ts'

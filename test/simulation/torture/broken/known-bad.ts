@@ -5,7 +5,7 @@ import {
   type OutgoingHttpHeaders,
 } from 'node:http'
 import httpProxy from 'http-proxy-original'
-import type { ExchangeFacts } from '../../../../src/base/outcome.ts'
+import type { ExchangeFacts } from '../../../../src/model/outcome.ts'
 import type {
   Exchange,
   Forwarder,

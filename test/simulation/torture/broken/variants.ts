@@ -1,5 +1,5 @@
 import type { Clock } from '../../../../src/base/clock.ts'
-import type { ExchangeFacts } from '../../../../src/base/outcome.ts'
+import type { ExchangeFacts } from '../../../../src/model/outcome.ts'
 import type { Write } from '../../../../src/core/fence/write.ts'
 import type { Exchange, Forwarder, Outgoing } from '../../../../src/core/proxy/upstream/exchange.ts'
 import { createForwarder } from '../../../../src/core/proxy/upstream/http1/forward.ts'
@@ -7,7 +7,7 @@ import { Barrier, type BarrierSettings } from '../../../../src/core/fence/barrie
 import { Seals, type PresentedToken } from '../../../../src/core/fence/seal.ts'
 import type { Builders } from '../../../../src/server/builders.ts'
 import type { Store, Raise, Raised } from '../../../../src/core/store/store.ts'
-import type { Token } from '../../../../src/base/token.ts'
+import type { Token } from '../../../../src/model/token.ts'
 import { withCalls, withStore } from '../../../support/store.ts'
 import { createKnownBad } from './known-bad.ts'
 import {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
-import type { ScopeList, ScopeView } from '../../../../src/diagnostics/views.ts'
+import type { ScopeList, ScopeView } from '../../../../src/explain/views.ts'
 import { readMetric, request, until } from '../../../support/harness.ts'
 import { Client, plainWrite, type Plan, type ReadPlan, type StartedWrite } from '../client.ts'
 import type { NewEvent } from '../history.ts'

@@ -6,7 +6,7 @@ import {
 } from 'node:http'
 import type { Socket } from 'node:net'
 import { asError } from '../../../../base/errors.ts'
-import type { EndedBy, ExchangeFacts } from '../../../../base/outcome.ts'
+import type { EndedBy, ExchangeFacts } from '../../../../model/outcome.ts'
 import { flushHead } from '../../../../http/body.ts'
 import { namesOf } from '../../../../http/headers.ts'
 import { connectorTo, type Connect } from '../connect.ts'

@@ -1,4 +1,4 @@
-import type { EndedBy } from '../../../../base/outcome.ts'
+import type { EndedBy } from '../../../../model/outcome.ts'
 import type { Connection } from './connection.ts'
 
 /** The part of an exchange that its `RequestWriter` and `ResponseWriter` use. */

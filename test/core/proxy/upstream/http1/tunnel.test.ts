@@ -7,7 +7,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Worker } from 'node:worker_threads'
 import { WebSocket, WebSocketServer } from 'ws'
-import type { ExchangeFacts } from '../../../../../src/base/outcome.ts'
+import type { ExchangeFacts } from '../../../../../src/model/outcome.ts'
 import { createTunnel } from '../../../../../src/core/proxy/upstream/http1/tunnel.ts'
 import {
   ROUTE,

@@ -1,0 +1,66 @@
+/**
+ * Keeps the reads and claims that were refused, or would be. They stay out of the records of the
+ * routes, because they do not show whether writes work.
+ */
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import type { WriteInfo } from '../../model/sender.ts'
+import { withOwnTexts } from './examples.ts'
+import { LastSeen } from './last-seen.ts'
+import { MAX_UNLISTED } from './passed.ts'
+import { hashOf } from './recent.ts'
+import { RefusalTable, shapeOf } from './refusal-table.ts'
+import type { Example, ReadRecord, RefusalGroup } from './types.ts'
+
+const MAX_STALE_TOKENS = 20
+
+export class RefusedReads {
+  readonly #groups = new RefusalTable()
+  readonly #staleTokens = new LastSeen<number>(MAX_STALE_TOKENS)
+  readonly #passed = new LastSeen<number>(2 * MAX_UNLISTED, () =>
+    this.#groups.all().flatMap(({ example }) => readKeys(example)),
+  )
+
+  add(
+    { route, scope, token }: WriteInfo,
+    { reason, handling, example }: Pick<RefusalGroup, 'reason' | 'handling' | 'example'>,
+    at: number,
+  ): void {
+    if (reason === 'stale') this.#staleTokens.add(hashOf(`${scope} ${token}`), at)
+    const place = { route, isPass: false, rest: undefined, placement: '' }
+    this.#groups.add(
+      { ...place, reason, handling, example, count: 1, since: at, until: at },
+      (group) => ({ ...group, example: withOwnTexts(example) }),
+    )
+  }
+
+  passed(example: Example, at: number): void {
+    for (const key of readKeys(example)) this.#passed.add(key, at)
+  }
+
+  /** Also drops what is older than 26 hours, or than `keepMs`. */
+  read(now: number, keepMs: number): ReadRecord {
+    const since = now - Math.min(keepMs, NIGHTLY_MS)
+    for (const group of this.#groups.take()) if (group.until >= since) this.#groups.add(group)
+    return {
+      groups: this.#groups.all().map((group) => ({ ...group })),
+      staleTokens: this.#staleTokens.read(since),
+      passed: this.#passed.read(since),
+    }
+  }
+
+  /** Adds the record of an earlier run. The current run may have seen reads already. */
+  restore({ groups, staleTokens, passed }: ReadRecord): void {
+    for (const group of [...groups, ...this.#groups.take()]) this.#groups.add(group)
+    for (const [key, at] of staleTokens) this.#staleTokens.add(key, at)
+    for (const [key, at] of passed) this.#passed.add(key, at)
+  }
+}
+
+/**
+ * Two hashes of a read: one without its sender and scopes, and one with them. Both omit the method,
+ * because `run` repeats a refused HEAD as a GET.
+ */
+export function readKeys({ path, userAgent, sender, name }: Example): [number, number] {
+  const request = `${shapeOf(path)} ${userAgent}`
+  return [hashOf(request), hashOf(`${request}\n${sender} ${name}`)]
+}

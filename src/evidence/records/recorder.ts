@@ -1,0 +1,472 @@
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { codeOf } from '../../base/errors.ts'
+import { readingWord } from '../../model/methods.ts'
+import type { Outcome } from '../../model/outcome.ts'
+import type { Client, WriteInfo } from '../../model/sender.ts'
+import { ownCopy } from '../../base/text.ts'
+import { formatToken } from '../../model/token.ts'
+import type { Write as FencedWrite } from '../../core/fence/write.ts'
+import type { RequestHeaders } from '../../http/headers.ts'
+import type { Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
+import { Examples, shorten, withOwnTexts, type Describe, type RecordedWrite } from './examples.ts'
+import { InvalidRequests } from './invalid.ts'
+import { LastSeen } from './last-seen.ts'
+import { adapt } from './adapt.ts'
+import { FloorRefusals } from './below-floor.ts'
+import { completeRecords } from './complete.ts'
+import { CutOffs } from './cut-offs.ts'
+import { DeclaredNames } from './names.ts'
+import { MAX_UNLISTED, requestKey, senderKey } from './passed.ts'
+import { RefusedReads } from './reads.ts'
+import { hashOf, RecentRecorder, recentResultOf } from './recent.ts'
+import { RecentNames } from './recent-names.ts'
+import { matchText, type RecordSettings } from './reclassify.ts'
+import { RefusedCounts, type RefusedKind } from './refused.ts'
+import { regroup } from './regroup.ts'
+import {
+  addAnswers,
+  addEarlier,
+  continueStreak,
+  countOutcome,
+  countRejection,
+  countResult,
+  extendOutage,
+  extendStreak,
+} from './route-record.ts'
+import { RefusalTable, routeKey } from './refusal-table.ts'
+import { dispositionOf, isRefusal, resultOf } from './result.ts'
+import { dropDetails } from './retention.ts'
+import { RouteRecords } from './routes.ts'
+import { TimeRecorder } from './times.ts'
+import {
+  FAILED_HANDSHAKES,
+  LISTED_MS,
+  OVERLAPPED,
+  STALE,
+  type Example,
+  type FailedHandshake,
+  type InvalidRequest,
+  type LeaseRecord,
+  type LostMarks,
+  type Records,
+  type RouteKey,
+  type RouteRecord,
+  type RefusalGroup,
+  type StoredRecords,
+} from './types.ts'
+
+const MAX_LEASE_SENDERS = 5
+
+/**
+ * Keeps a bounded record of all writes. Unlike the history, it still counts each write for its
+ * route in a flood. It draws no conclusion: `src/explain/findings/` does that.
+ *
+ * An ordinary enforced write only updates counters and times, and is added to the recent writes of
+ * its route.
+ */
+export class Recorder<Write extends RecordedWrite = RecordedWrite> {
+  /** Whether there is something new to store. */
+  hasChanged = false
+  /** Updated only together with `record`, which sets `hasChanged`. */
+  readonly names = new DeclaredNames()
+  readonly belowFloor = new FloorRefusals()
+  readonly #settings: () => RecordSettings
+  readonly #describe: Describe<Write>
+  readonly #now: () => number
+  readonly #examples: Examples<Write>
+  readonly #times: TimeRecorder<Write>
+  readonly #routes = new RouteRecords(() => this.#applied)
+  readonly #refusals = new RefusalTable()
+  readonly #recent = new RecentRecorder<Write>(
+    () => this.#routes.all(),
+    (write) => {
+      const { client, remote } = this.#describe(write)
+      return client ?? remote
+    },
+  )
+  readonly #passed = new LastSeen<string>(2 * MAX_UNLISTED, () =>
+    this.#refusals.all().flatMap(({ example }) => [requestKey(example), senderKey(example)]),
+  )
+  readonly #recentNames = new RecentNames((name) => this.names.isInUse(name))
+  readonly #refused = new RefusedCounts()
+  readonly #invalid = new InvalidRequests()
+  readonly #reads = new RefusedReads()
+  readonly #cutOffs = new CutOffs()
+  readonly #readsWithToken = new Set<string>()
+  #since: number
+  /** The settings that the records refer to. */
+  #applied: RecordSettings
+  #unreachable: Records['unreachable']
+  #respondedAt = 0
+  #leases: LeaseRecord = { lastValidAt: 0, refusals: undefined, senders: [] }
+  #lostMarks: LostMarks | undefined
+  #handshakes: FailedHandshake[] = []
+
+  constructor(
+    settings: () => RecordSettings,
+    describe: Describe<Write>,
+    now: () => number = () => Date.now(),
+  ) {
+    this.#settings = settings
+    this.#describe = describe
+    this.#now = now
+    this.#examples = new Examples(describe)
+    this.#times = new TimeRecorder(this.#examples)
+    this.#since = now()
+    this.#applied = settings()
+  }
+
+  /**
+   * Call it once for each write. `settings` are those with which the write began. `names` are its
+   * scopes, and are given only on a route with `declare`.
+   */
+  record(
+    write: Write,
+    event: WriteEvent | Unenforced,
+    settings: RecordSettings,
+    names?: readonly string[],
+  ): void {
+    const now = this.#now()
+    const record = this.#routes.of(event.route, write.rules?.mode === 'pass', now)
+    const [result, disposition] = [resultOf(event), dispositionOf(event)]
+    const hasToken = write.headers.has(settings.tokenHeader)
+    // A write can outlast the reload that has replaced its route or upstream.
+    const isCurrent = settings.digest === this.#applied.digest
+    this.hasChanged = true
+    record.until = now
+    countResult(record, result, 1)
+    if (result === 'stale') this.belowFloor.record(event.write, now)
+    if (event.kind === 'observed') record.observed++
+    if (isCurrent) this.#recent.add(record, write, event, hasToken, settings.catchAll, now)
+    if (isCurrent && names !== undefined) this.#recordNames(names, event, now)
+    const word = readingWord(write.method, write.target)
+    if (word !== undefined && hasToken) this.#readsWithToken.add(word)
+    if (disposition !== 'fenced' && isRefusal(result)) {
+      const { refusedName } = event.write
+      const example = this.#examples.of(write, settings, refusedName)
+      this.#addRefusal(record, result, disposition, example, settings, now)
+      if (disposition === 'refused' && !STALE.has(result))
+        this.#refused.add('writes', refusedName, now)
+    }
+    if (!('outcome' in event) || event.outcome.kind === 'unsent') return
+    const { outcome } = event
+    record.lastForwardedAt = now
+    if (isCurrent) countOutcome(record, outcome, disposition === 'fenced', now)
+    if (isCurrent && disposition === 'observed') countRejection(record, outcome, now)
+    if (disposition === 'observed' && result === 'accepted')
+      this.#recordPassing(record, write, outcome, settings, now)
+    // The time limits of a fenced route do not apply to the writes that it lets pass.
+    if (disposition !== 'passed' || record.mode === 'pass')
+      this.#times.record(record, write, event, settings, now)
+  }
+
+  /** Records that a write is still open, and has waited `durationMs` for the upstream. */
+  recordOpen(write: Write, route: string, durationMs: number, settings: RecordSettings): void {
+    const now = this.#now()
+    this.hasChanged = true
+    this.#times.recordDuration(this.#routes.of(route, false, now), write, durationMs, settings, now)
+  }
+
+  /** An observed write was still open when a newer owner's write began. */
+  recordOverlap(write: Write, route: string, settings: RecordSettings): void {
+    const now = this.#now()
+    const record = this.#routes.of(route, false, now)
+    this.hasChanged = true
+    this.#addRefusal(
+      record,
+      OVERLAPPED,
+      'observed',
+      this.#examples.of(write, settings),
+      settings,
+      now,
+    )
+  }
+
+  /** The upstream may have got only a part of this write's body. */
+  recordCutOff(write: Write, info: FencedWrite): void {
+    this.#cutOffs.add({
+      key: this.#keyOf(write, info),
+      path: shorten(this.#describe(write).path),
+      scopes: (info.parts ?? [info]).map(({ scope }) => ownCopy(scope)),
+      token: formatToken(info.token),
+      at: this.#now(),
+    })
+    this.hasChanged = true
+  }
+
+  /**
+   * A fenced PUT has replaced its whole resource. Only a long body can be cut off, so a short one
+   * is recorded only while this proxy knows of an incomplete resource.
+   */
+  recordRewrite(write: Write, info: WriteInfo, isLong: boolean): void {
+    if (!isLong && this.#cutOffs.isEmpty) return
+    this.#cutOffs.rewritten(this.#keyOf(write, info), this.#now())
+    this.hasChanged = true
+  }
+
+  /** An earlier run or another replica has ended without a clean stop. */
+  recordCrash(): void {
+    this.#cutOffs.crashed(this.#now())
+    this.hasChanged = true
+  }
+
+  /** `cause` is the part of the read or the claim that was refused, or would be. */
+  recordRefusedRead(
+    cause: WriteInfo,
+    refusal: Pick<RefusalGroup, 'reason' | 'handling' | 'example'>,
+  ): void {
+    const now = this.#now()
+    if (refusal.reason === 'stale') this.belowFloor.record(cause, now)
+    this.#reads.add(cause, refusal, now)
+    this.hasChanged = true
+  }
+
+  /** Does not set `hasChanged`, so that polls cause no writes to the disk. */
+  recordPassedRead(example: Example): void {
+    this.#reads.passed(example, this.#now())
+  }
+
+  /** Call it after each exchange with the upstream, also for reads. */
+  recordExchange(outcome: Outcome, settings: RecordSettings): void {
+    if (!this.#isCurrentUpstream(settings)) return
+    if (outcome.kind === 'responded') {
+      this.#respondedAt = this.#now()
+      if (this.#unreachable === undefined) return
+      this.#unreachable = undefined
+      this.hasChanged = true
+    } else if (outcome.why === 'unreachable') {
+      this.#unreachable = extendOutage(this.#unreachable, describeCause(outcome.cause), this.#now())
+      this.hasChanged = true
+    }
+  }
+
+  /** Records a request that was refused before it had a route, or a faulty lease request. */
+  recordInvalid(
+    request: Omit<InvalidRequest, 'hasToken'>,
+    headers: Pick<RequestHeaders, 'has'> | undefined,
+  ): void {
+    const now = this.#now()
+    const { tokenHeader, keepMs } = this.#settings()
+    const hasToken = headers?.has(tokenHeader) ?? false
+    this.#invalid.add({ ...request, hasToken }, now, now - Math.min(keepMs, NIGHTLY_MS))
+    this.hasChanged = true
+  }
+
+  /**
+   * Counts a refusal as lost work, for requests that `record` does not count. `name` is given if
+   * the request was refused because that name is not allowed.
+   */
+  countRefused(kind: RefusedKind, name?: string): void {
+    this.#refused.add(kind, name, this.#now())
+    this.hasChanged = true
+  }
+
+  /** A TLS handshake has failed on the client's certificate. */
+  recordFailedHandshake(code: string): void {
+    this.#handshakes = [...this.#handshakes, { code, at: this.#now() }].slice(-FAILED_HANDSHAKES)
+    this.hasChanged = true
+  }
+
+  /** A request for a lease was valid and permitted, whether or not the scope was free. */
+  recordValidLeaseRequest(): void {
+    this.#leases = { lastValidAt: this.#now(), refusals: undefined, senders: [] }
+    this.hasChanged = true
+  }
+
+  /**
+   * Records a lease request that was refused through the fault of the client or the settings.
+   * `name` is the requested scope, if no route allows it.
+   */
+  recordRefusedLeaseRequest(reason: string, { client, remote }: Client, name?: string): void {
+    const leases = this.#leases
+    leases.refusals = extendStreak(leases.refusals, reason, this.#now())
+    if (leases.senders.length === 0) leases.sendersSince = this.#now()
+    leases.senders = firstSenders([...leases.senders, client ?? remote])
+    this.countRefused('leases', name)
+  }
+
+  get lostMarks(): LostMarks | undefined {
+    return this.#lostMarks
+  }
+
+  set lostMarks(lost: LostMarks | undefined) {
+    this.#lostMarks = lost
+    this.hasChanged = true
+  }
+
+  /** A copy of the records, under the current settings. */
+  read(): Records {
+    this.follow()
+    const now = this.#now()
+    const { upstream, digest, clientsDigest, leasesDigest, keepMs } = this.#applied
+    const routes = new Map(this.#routes.all().map((one) => [routeKey(one), structuredClone(one)]))
+    for (const group of this.#refusals.all()) routes.get(routeKey(group))?.rows.push({ ...group })
+    return {
+      since: this.#since,
+      upstream,
+      digest,
+      clientsDigest,
+      leasesDigest,
+      routes: [...routes.values()],
+      unreachable: this.#unreachable,
+      respondedAt: this.#respondedAt,
+      ...this.#recent.read(now - Math.min(keepMs, LISTED_MS)),
+      leases: { ...this.#leases },
+      lostMarks: this.#lostMarks,
+      readsWithToken: [...this.#readsWithToken],
+      passed: this.#passed.read(now - Math.min(keepMs, NIGHTLY_MS)),
+      names: this.names.read(now, keepMs),
+      belowFloor: this.belowFloor.read(now, keepMs),
+      invalid: this.#invalid.read(now - Math.min(keepMs, NIGHTLY_MS)),
+      recentNames: this.#recentNames.read(now, keepMs),
+      refused: this.#refused.read(now, keepMs),
+      handshakes: this.#handshakes,
+      reads: this.#reads.read(now, keepMs),
+      cutOffs: this.#cutOffs.read(now, keepMs),
+    }
+  }
+
+  /** Adds the records of an earlier run. The current run may have seen writes already. */
+  restore(stored: StoredRecords): void {
+    this.follow()
+    const earlier = completeRecords(stored, this.#applied)
+    this.#refused.restore(earlier.refused)
+    adapt(earlier, earlier, this.#applied)
+    this.#since = Math.min(this.#since, earlier.since)
+    this.#unreachable = continueStreak(
+      earlier.unreachable,
+      this.#unreachable,
+      this.#respondedAt > 0,
+    )
+    this.#respondedAt ||= earlier.respondedAt
+    this.#lostMarks ??= earlier.lostMarks
+    for (const word of earlier.readsWithToken) this.#readsWithToken.add(word)
+    if (earlier.names !== undefined) this.names.restore(earlier.names)
+    this.#recentNames.restore(earlier.recentNames)
+    this.#handshakes = earlier.handshakes.concat(this.#handshakes).slice(-FAILED_HANDSHAKES)
+    this.belowFloor.restore(earlier.belowFloor ?? [])
+    if (earlier.invalid !== undefined) this.#invalid.restore(earlier.invalid)
+    if (earlier.reads !== undefined) this.#reads.restore(earlier.reads)
+    if (earlier.cutOffs !== undefined) this.#cutOffs.restore(earlier.cutOffs)
+    if (this.#leases.lastValidAt === 0) {
+      const { refusals, senders, sendersSince } = this.#leases
+      this.#leases = {
+        lastValidAt: earlier.leases.lastValidAt,
+        refusals: continueStreak(earlier.leases.refusals, refusals, false),
+        senders: firstSenders([...earlier.leases.senders, ...senders]),
+        sendersSince: earlier.leases.sendersSince ?? sendersSince,
+      }
+    }
+    // The earlier groups come first, because a full table keeps its oldest groups.
+    const later = this.#refusals.take()
+    for (const one of earlier.routes) {
+      const record = this.#routes.of(one.route, one.isPass, one.until)
+      addEarlier(record, one)
+      // This run may have no room for the route. `record` is then that of `OTHER_ROUTES`.
+      for (const group of one.rows)
+        this.#refusals.add({ ...group, route: record.route, isPass: record.isPass })
+    }
+    for (const group of later) this.#refusals.add(group)
+    for (const [key, at] of earlier.passed) this.#passed.add(key, at)
+    this.#recent.restore(earlier)
+    this.follow()
+  }
+
+  /** Applies the current settings, and drops old details. Call it after a reload. */
+  follow(): void {
+    const settings = this.#settings()
+    if (settings !== this.#applied) {
+      const state = {
+        routes: this.#routes.all(),
+        unreachable: this.#unreachable,
+        respondedAt: this.#respondedAt,
+        leases: this.#leases,
+        recentNames: this.#recentNames.all(),
+      }
+      adapt(state, this.#applied, settings)
+      this.#unreachable = state.unreachable
+      this.#respondedAt = state.respondedAt
+      this.#applied = settings
+      this.hasChanged = true
+    }
+    const now = this.#now()
+    const keptSince = now - settings.keepMs
+    regroup(this.#routes, this.#refusals, settings, now)
+    for (const record of this.#routes.all()) {
+      dropDetails(record, keptSince)
+      this.#recent.compact(record.recent)
+      if (record.mode === undefined && now - record.until > NIGHTLY_MS) this.#routes.retire(record)
+    }
+    if ((this.#leases.sendersSince ?? now) < keptSince) this.#leases.senders = []
+    if ((this.#lostMarks?.at ?? now) < keptSince) this.#lostMarks = undefined
+  }
+
+  /** A request can outlast the reload that has replaced its upstream. */
+  #isCurrentUpstream({ upstream }: RecordSettings): boolean {
+    return upstream === this.#applied.upstream
+  }
+
+  #keyOf(write: Write, { scope, token }: WriteInfo): number {
+    return hashOf(`${scope} ${token} ${this.#describe(write).path}`)
+  }
+
+  #recordNames(names: readonly string[], event: WriteEvent | Unenforced, now: number): void {
+    const result = recentResultOf(event, true)
+    if (result === undefined) return
+    for (const name of names) this.#recentNames.add(name, event.route, result, now)
+  }
+
+  /**
+   * `now` must equal the time of the `RecentWrite`, because `forgetGroup` finds that by its time.
+   */
+  #addRefusal(
+    { route, isPass }: RouteKey,
+    reason: string,
+    disposition: RefusalGroup['handling'],
+    example: Example,
+    settings: RecordSettings,
+    now: number,
+  ): void {
+    const group = {
+      route,
+      isPass,
+      reason,
+      handling: disposition,
+      rest: undefined,
+      example,
+      placement: '',
+      count: 1,
+      since: now,
+      until: now,
+    }
+    this.#refusals.add(group, () => {
+      const kept = withOwnTexts(example)
+      return { ...group, example: kept, placement: matchText(settings, kept) }
+    })
+  }
+
+  /** Records an observed write that enforcing would have admitted. */
+  #recordPassing(
+    record: RouteRecord,
+    write: Write,
+    outcome: Outcome,
+    settings: RecordSettings,
+    at: number,
+  ): void {
+    const example = this.#examples.of(write, settings)
+    for (const key of [requestKey(example), senderKey(example)])
+      this.#passed.add(this.#passed.get(key) > 0 ? key : ownCopy(key), at)
+    if (outcome.kind === 'responded' && this.#isCurrentUpstream(settings))
+      record.answers = addAnswers(record.answers, { count: 1, best: outcome.status })
+  }
+}
+
+function describeCause(cause: Error | undefined): string {
+  if (cause === undefined) return 'no connection in time'
+  // If a host name has several addresses, Node's error has only a code.
+  return cause.message === '' ? (codeOf(cause) ?? cause.name) : shorten(cause.message)
+}
+
+function firstSenders(senders: readonly string[]): string[] {
+  return [...new Set(senders)].slice(0, MAX_LEASE_SENDERS)
+}

@@ -1,0 +1,190 @@
+/** Creates, updates and combines the record of one route. */
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import type { Outcome } from '../../model/outcome.ts'
+import { createRecentWrites } from './recent.ts'
+import { addDropped } from './retention.ts'
+import {
+  HOUR_MS,
+  isLaterMinute,
+  type Answers,
+  type Mode,
+  type Records,
+  type RouteKey,
+  type RouteRecord,
+  type SlowWrite,
+  type Streak,
+} from './types.ts'
+
+export function createRouteRecord(
+  { route, isPass }: RouteKey,
+  mode: Mode | undefined,
+  digest: string,
+  now: number,
+): RouteRecord {
+  return {
+    route,
+    isPass,
+    mode,
+    digest,
+    recent: createRecentWrites(),
+    since: now,
+    until: now,
+    results: {},
+    observed: 0,
+    fenced: 0,
+    lastForwardedAt: 0,
+    lastSuccessAt: 0,
+    lastFailureAt: 0,
+    lastFencedAt: 0,
+    answers: undefined,
+    rejections: undefined,
+    slowest: [],
+    overdue: [],
+    timeout: undefined,
+    unfinished: [],
+    rows: [],
+  }
+}
+
+/** The mode of the record `OTHER_ROUTES`. */
+export function modeOfOtherRoutes(
+  routes: readonly { readonly mode: Mode }[],
+  isPass: boolean,
+): Mode {
+  if (isPass) return 'pass'
+  return routes.some(({ mode }) => mode === 'enforce') &&
+    routes.every(({ mode }) => mode !== 'observe')
+    ? 'enforce'
+    : 'observe'
+}
+
+/**
+ * `count` may be negative. The sum stays at least 0, because in damaged records a group may exceed
+ * the total.
+ */
+export function countResult({ results }: RouteRecord, result: string, count: number): void {
+  results[result] = Math.max(0, (results[result] ?? 0) + count)
+}
+
+/** A write that its client or a takeover has interrupted is neither a success nor a failure. */
+export function countOutcome(
+  record: RouteRecord,
+  outcome: Outcome,
+  isFenced: boolean,
+  now: number,
+): void {
+  if (outcome.kind === 'responded' && outcome.status < 500) {
+    if (outcome.status >= 400) return
+    record.lastSuccessAt = now
+    record.rejections = undefined
+    if (!isFenced) return
+    record.fenced++
+    record.lastFencedAt = now
+    return
+  }
+  if (outcome.kind !== 'responded' && outcome.why !== 'reset' && outcome.why !== 'timeout') return
+  record.lastFailureAt = now
+  if (outcome.kind !== 'responded' && outcome.why === 'timeout') record.lastTimeoutAt = now
+}
+
+/**
+ * Counts a 4xx response to an observed write. An API that rejects the proxy itself, for example
+ * because of its `Host`, already does so in observe mode.
+ */
+export function countRejection(record: RouteRecord, outcome: Outcome, now: number): void {
+  if (outcome.kind === 'responded' && outcome.status >= 400 && outcome.status < 500)
+    record.rejections = extendStreak(record.rejections, String(outcome.status), now)
+}
+
+export function addAnswers(known: Answers | undefined, more: Answers): Answers {
+  if (known === undefined) return more
+  return { count: known.count + more.count, best: Math.min(known.best, more.best) }
+}
+
+export function extendStreak(streak: Streak | undefined, reason: string, now: number): Streak {
+  return { count: (streak?.count ?? 0) + 1, since: streak?.since ?? now, until: now, reason }
+}
+
+export function extendOutage(
+  outage: Records['unreachable'],
+  reason: string,
+  now: number,
+): Records['unreachable'] {
+  const all = extendStreak(outage, reason, now)
+  const followsGap = outage !== undefined && now - outage.until > NIGHTLY_MS
+  if (!followsGap && outage?.afterGap === undefined) return all
+  return { ...all, afterGap: extendStreak(followsGap ? undefined : outage.afterGap, reason, now) }
+}
+
+/**
+ * Whether a write that ends `now` is slower than the last in the list, or has ended in a later
+ * minute.
+ */
+export function isWorthKeeping(
+  slowest: readonly SlowWrite[],
+  durationMs: number,
+  now: number,
+): boolean {
+  const last = slowest.at(-1)
+  return last === undefined || durationMs > last.durationMs || isLaterMinute(now, last.at)
+}
+
+/** Keeps the slowest write of all, one for each of the last 26 hours, and the newest. */
+export function addSlowWrite(slowest: readonly SlowWrite[], write: SlowWrite): SlowWrite[] {
+  const slower = slowest.filter(({ durationMs }) => durationMs > write.durationMs)
+  const hourly = slower.filter(({ at }, i) => {
+    const earlier = slower[i - 1]
+    return earlier === undefined || (write.at - at < NIGHTLY_MS && at - earlier.at >= HOUR_MS)
+  })
+  return [...hourly, write]
+}
+
+/** Adds the record of an earlier run to `record`, except for its groups of refusals. */
+export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
+  record.rejections = continueStreak(
+    earlier.rejections,
+    record.rejections,
+    record.lastSuccessAt > 0,
+  )
+  addTotals(record, earlier)
+  record.lastFencedAt = Math.max(record.lastFencedAt, earlier.lastFencedAt)
+  const [before, after] = [earlier.recent, record.recent]
+  record.recent = {
+    counted: [...before.counted, ...after.counted],
+    stale: [...before.stale, ...after.stale],
+    tokenless: [...before.tokenless, ...after.tokenless],
+  }
+  if (earlier.answers !== undefined) record.answers = addAnswers(record.answers, earlier.answers)
+  record.slowest = record.slowest.reduce(addSlowWrite, earlier.slowest)
+  record.overdue = record.overdue.reduce(addSlowWrite, earlier.overdue)
+  record.timeout ??= earlier.timeout
+  const isKnown = (status: number) => record.unfinished.some((one) => one.status === status)
+  record.unfinished.push(...earlier.unfinished.filter(({ status }) => !isKnown(status)))
+}
+
+export function addTotals(record: RouteRecord, other: RouteRecord): void {
+  record.since = Math.min(record.since, other.since)
+  for (const time of TIMES) record[time] = Math.max(record[time], other[time])
+  if (other.lastTimeoutAt !== undefined)
+    record.lastTimeoutAt = Math.max(record.lastTimeoutAt ?? 0, other.lastTimeoutAt)
+  for (const [result, count] of Object.entries(other.results)) countResult(record, result, count)
+  record.observed += other.observed
+  record.fenced += other.fenced
+  for (const dropped of other.dropped ?? []) addDropped(record, dropped)
+}
+
+const TIMES = ['until', 'lastForwardedAt', 'lastSuccessAt', 'lastFailureAt'] as const
+
+/**
+ * Joins an earlier run's streak with the current one. `wasBroken` means that something in this run
+ * has ended the earlier streak.
+ */
+export function continueStreak(
+  earlier: Streak | undefined,
+  current: Streak | undefined,
+  wasBroken: boolean,
+): Streak | undefined {
+  if (earlier === undefined || wasBroken) return current
+  if (current === undefined) return earlier
+  return { ...current, count: earlier.count + current.count, since: earlier.since }
+}

@@ -1,0 +1,136 @@
+/**
+ * The types and constants of the records. `schema.ts` describes the fields. The web UI imports this
+ * file, so it must import only types.
+ */
+import type * as z from 'zod'
+import type { createSchema } from './schema.ts'
+
+/** Records as any release may have stored them. See `complete.ts`. */
+export type StoredRecords = z.infer<ReturnType<typeof createSchema>>
+export type StoredRoute = Item<StoredRecords['routes']>
+
+export type Records = Complete<
+  Omit<StoredRecords, 'routes'> & { routes: RouteRecord[] },
+  | 'digest'
+  | 'clientsDigest'
+  | 'leasesDigest'
+  | 'respondedAt'
+  | 'owners'
+  | 'withToken'
+  | 'readsWithToken'
+  | 'passed'
+  | 'recentNames'
+  | 'refused'
+  | 'handshakes'
+>
+
+/** Makes these keys required. */
+type Complete<T, Key extends keyof T> = Omit<T, Key> & { [K in Key]-?: NonNullable<T[K]> }
+
+/** The item type of a list that may be undefined. */
+type Item<List extends readonly unknown[] | undefined> = NonNullable<List>[number]
+
+export type RouteRecord = Complete<
+  Omit<StoredRoute, 'refusals' | 'failures'>,
+  'digest' | 'recent' | 'overdue'
+>
+export type RouteKey = Pick<RouteRecord, 'route' | 'isPass'>
+export type Mode = NonNullable<RouteRecord['mode']>
+export type Answers = NonNullable<RouteRecord['answers']>
+export type Streak = NonNullable<RouteRecord['rejections']>
+
+export type RecentWrites = RouteRecord['recent']
+export type RecentWrite = Item<RecentWrites['counted']>
+export type StaleWrite = Item<RecentWrites['stale']>
+export type TokenlessWrite = Item<RecentWrites['tokenless']>
+
+export type SlowWrite = Item<RouteRecord['slowest']>
+
+export type RefusalGroup = Item<RouteRecord['rows']>
+export type Example = RefusalGroup['example']
+export type DroppedRefusals = Item<RouteRecord['dropped']>
+export type RefusedRecord = Records['refused']
+export type RefusedPeriod = Item<RefusedRecord['periods']>
+
+export type NameRecord = NonNullable<Records['names']>
+export type NameUse = Item<NameRecord['uses']>
+export type Change = Item<NameRecord['changes']>
+export type Conflict = Item<NameRecord['conflicts']>
+export type NameWrites = Item<Records['recentNames']>
+
+export type ReadRecord = NonNullable<Records['reads']>
+export type CutOffRecord = NonNullable<Records['cutOffs']>
+export type CutOff = Item<CutOffRecord['resources']>
+
+export type LeaseRecord = Records['leases']
+export type LostMarks = NonNullable<Records['lostMarks']>
+export type FloorRefusal = Item<Records['belowFloor']>
+export type FailedHandshake = Item<Records['handshakes']>
+export type InvalidRecord = NonNullable<Records['invalid']>
+export type InvalidGroup = Item<InvalidRecord['groups']>
+export type InvalidRequest = Omit<InvalidGroup, 'count' | 'until'>
+
+/**
+ * What the proxy did with a write.
+ * - `fenced`: it passed the fence.
+ * - `refused`: it was not forwarded.
+ * - `observed`: it was forwarded, because its route does not enforce.
+ * - `passed`: it was forwarded, because a setting with the value `pass` asks for that.
+ */
+export type Disposition = 'fenced' | 'refused' | 'observed' | 'passed'
+
+/**
+ * How many recent writes decide whether a route works. With fewer, a handful of failures could be
+ * the majority.
+ */
+export const RECENT_WRITES = 30
+
+/** The API has responded with a status below 400. */
+export const WORKED = 'worked'
+
+/** A new owner's write got `busy`, because it had waited for older writes for `takeoverTimeout`. */
+export const WAITED = 'barrier_timeout'
+
+/** These refusals show that the fence works as intended. */
+export const STALE: ReadonlySet<string> = new Set(['stale', 'superseded', 'repeated'])
+
+/** These refusals tell the client to try again. They do not mean that the write is faulty. */
+export const TRANSIENT: ReadonlySet<string> = new Set(['busy', 'unavailable'])
+
+/** An observed write was still open when a newer owner's write began. */
+export const OVERLAPPED = 'overlapped'
+
+/**
+ * A write has failed the final check of the guarantee. Its client gets `unavailable`, but the cause
+ * is a bug, and not the store.
+ */
+export const CHECK_FAILED = 'guarantee_check_failed'
+
+export { NO_ROUTE } from '../../model/scope-naming.ts'
+
+/** The label of the record that combines removed routes and routes beyond `MAX_ROUTE_RECORDS`. */
+export const OTHER_ROUTES = 'others'
+
+/**
+ * How many handshakes must fail on the client's certificate to cause a warning. Scanners and trials
+ * cause a few such failures.
+ */
+export const FAILED_HANDSHAKES = 10
+
+/** OpenSSL's code for a client that has sent no certificate. */
+export const NO_CERTIFICATE = 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE'
+
+const MINUTE_MS = 60_000
+export const HOUR_MS = 60 * MINUTE_MS
+export const DAY_MS = 24 * HOUR_MS
+
+/** Groups are listed for this long after their last write, so that a weekly job stays visible. */
+export const LISTED_MS = 8 * DAY_MS
+
+/**
+ * Whether `at` is in a later minute. A write from a later minute replaces an example, so that no
+ * example is much older than the time recorded with it.
+ */
+export function isLaterMinute(at: number, earlier: number): boolean {
+  return Math.floor(at / MINUTE_MS) > Math.floor(earlier / MINUTE_MS)
+}

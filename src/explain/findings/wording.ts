@@ -1,0 +1,74 @@
+/**
+ * Formats the requests, senders, routes and reasons of findings. Paths and senders are untrusted
+ * client input.
+ */
+import { senderOf } from '../scope/owners.ts'
+import type { Advice } from '../remedies/advice.ts'
+import { listNames, readable } from '../words.ts'
+import type { ApiFailing, WriteExample, Writer } from './finding.ts'
+
+export interface Described {
+  /** One short sentence. */
+  readonly title: string
+  /** The facts, in a sentence or two. */
+  readonly text: string
+  /** What the short form of `status` leaves out. */
+  readonly detail?: string | undefined
+  readonly advice: readonly Advice[]
+}
+
+export function atReplica({ replica, isLocal }: Pick<ApiFailing, 'replica' | 'isLocal'>): string {
+  if (replica !== undefined) return `At ${readable(replica)}, `
+  return isLocal === true ? 'At this replica, ' : ''
+}
+
+export function nameRequest({ method, path }: Pick<WriteExample, 'method' | 'path'>): string {
+  return `${readable(method, 20)} ${readable(path, 80)}`
+}
+
+export function nameSender(sender: string): string {
+  return senderOf({ remote: sender })
+}
+
+/** `127.0.0.1 (curl/8.5.0) and 10.0.0.7` */
+export function nameWriters({ writers }: { readonly writers: readonly Writer[] }): string {
+  return listNames(writers.map(nameWriter))
+}
+
+export function nameWriter({ sender, userAgent }: Writer): string {
+  return nameSender(sender) + (userAgent === undefined ? '' : ` (${nameUserAgent(userAgent)})`)
+}
+
+export function nameUserAgent(userAgent = ''): string {
+  return readable(userAgent, 40)
+}
+
+/** Completes "a write to …". */
+export function nameRoute(route: string): string {
+  if (route === 'none') return 'a path without a route'
+  return route === 'others' ? 'one of the other routes' : readable(route, 100)
+}
+
+const REASONS: ReadonlyMap<string, string> = new Map([
+  ['stale', 'stale token'],
+  ['superseded', 'taken over while it waited'],
+  ['repeated', 'token used before'],
+  ['missing', 'no token'],
+  ['malformed', 'malformed token'],
+  ['unissued', 'token not issued'],
+  ['forbidden', 'not permitted'],
+  ['ambiguous', 'does not fit the route'],
+  ['unscoped', 'no valid scope'],
+  ['unmatched', 'no route'],
+  ['busy', 'proxy busy'],
+  ['unavailable', 'token not recorded'],
+  ['guarantee_check_failed', 'a bug in the proxy'],
+  ['incomplete', 'incomplete body'],
+  ['oversized', 'body larger than buffer'],
+  ['unbuffered', 'no room for the body'],
+  ['overlapped', 'overlapped a newer write'],
+])
+
+export function nameReason(reason: string): string {
+  return REASONS.get(reason) ?? readable(reason, 30)
+}

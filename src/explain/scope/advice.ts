@@ -1,0 +1,189 @@
+/**
+ * What an operator can do about one scope. Nothing here is about the state of the deployment, such
+ * as a route's mode or an API that is down: a scope's history cannot tell whether that still holds.
+ */
+import { groupBy } from '../../base/lists.ts'
+import { adviseOnSettle } from '../../model/settle-advice.ts'
+import { nothing, type Advice } from '../remedies/advice.ts'
+import type { Overview } from '../views.ts'
+import { HOUR, command, duration, readable, timeLeft } from '../words.ts'
+import { adviseOnWrites } from './refusals.ts'
+import {
+  isUnowned,
+  settleMsOf,
+  type Behind,
+  type Blocker,
+  type Situation,
+  type Waiting,
+} from './situation.ts'
+import { urgencyOf, waitOf } from './urgency.ts'
+
+/**
+ * All advice that applies to a scope. The list is never empty. "Nothing." appears at most once, as
+ * the first item, and only if no topic needs action.
+ */
+export function adviceOn(situation: Situation, overview?: Overview): Advice[] {
+  // A topic that needs no action begins with "Nothing.", which an optional step may follow.
+  const topics = [
+    onPresentState(situation),
+    ...adviseOnWrites(situation, overview),
+    onGaps(situation),
+  ].filter((topic) => topic.length > 0)
+  const [first = onCalm(situation)] = topics.flat()
+  const actions = topics.flat().filter(({ isNothing }) => isNothing !== true)
+  const distinct = groupBy(actions, ({ what }) => what).map(([advice]) => advice)
+  return topics.every(([advice]) => advice?.isNothing) ? [first, ...distinct] : distinct
+}
+
+function onCalm(situation: Situation): Advice {
+  const { mark } = situation.view
+  if (isUnowned(situation, mark))
+    return nothing(`The next owner needs the token ${readable(mark)} or a higher one.`)
+  return nothing('Nobody waits.')
+}
+
+function onGaps({ view, now }: Situation): Advice[] {
+  const isCut = view.history.some(
+    ({ event, until }) => event === 'left_out' && now - Date.parse(until) < HOUR,
+  )
+  if (!isCut && view.trouble === undefined) return []
+  const why = 'Writes and refusals may be missing from it. Check the proxy log.'
+  return [{ what: 'Do not rely on this view alone.', why }]
+}
+
+function onPresentState(situation: Situation): Advice[] {
+  const { waiting, blocker } = situation
+  const [first] = waiting
+  if (first !== undefined) {
+    if (blocker !== undefined) return onWaiting(situation, first, blocker)
+    return [nothing(`${first.who} gets the scope in a moment.`)]
+  }
+  if (blocker?.is === 'lease' && blocker.isSilent) {
+    const advice = onSilentHolder(situation, blocker)
+    return urgencyOf(situation) === 'waiting' ? advice : [nothing('Nobody waits.'), ...advice]
+  }
+  return urgencyOf(situation) === 'slow' ? [SLOW] : []
+}
+
+const SLOW: Advice = {
+  what: 'Nothing, if the API needs this long.',
+  why: 'If it hangs, restart it.',
+  isNothing: true,
+}
+
+const NO_RESTART: Advice = {
+  what: 'Do not restart this proxy.',
+  why: 'That does not shorten the wait, and interrupts all other writes.',
+}
+
+const STUCK: Advice[] = [
+  {
+    what: 'Check the log of each replica.',
+    why: 'The proxy should have ended this wait. A failing store or a blocked process can prevent that.',
+  },
+  {
+    what: 'If nothing explains it, restart the replica that has the older write or the lease.',
+    why: 'The wait then ends when its writes have settled.',
+  },
+]
+
+function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advice[] {
+  if (blocker.is !== 'other scope' && waitOf(situation) === 'stuck') return STUCK
+  switch (blocker.is) {
+    case 'writes':
+      return onOpenWrites(situation, first, blocker)
+    case 'settling':
+      return onSettling(situation, first, blocker)
+    case 'other scope':
+      return [
+        {
+          what: `Look at ${readable(blocker.scope)}.`,
+          why: 'The write is sent when all of its scopes are free. It blocks nobody here.',
+          command: command('show', blocker.scope),
+        },
+      ]
+    case 'unseen': {
+      const why =
+        'Older writes may be in flight at another replica, or from before a restart. The wait ends when they have ended or settled.'
+      return [{ what: 'Wait.', why }, NO_RESTART]
+    }
+    case 'lease':
+      return onLease(situation, first, blocker)
+    default:
+      return blocker satisfies never
+  }
+}
+
+function onOpenWrites(
+  { now, settings }: Situation,
+  { who }: Waiting,
+  { writes, unblockedBy }: Behind<'writes'>,
+): Advice[] {
+  const settleMs = settleMsOf(writes, settings)
+  const wait =
+    unblockedBy === undefined
+      ? { what: 'Wait.', why: `${who} continues as soon as the old write has ended.` }
+      : {
+          what: `Wait for up to ${timeLeft(unblockedBy - settleMs, now)}.`,
+          why: `If the API stays silent, the proxy then gives up on the old write, and lets ${who} continue ${duration(settleMs)} later. The API may still apply the old write after that.`,
+        }
+  return [
+    wait,
+    {
+      what: 'Or restart the API, if it hangs.',
+      why: `That ends the old write, and ${who} continues once it has settled.`,
+    },
+    NO_RESTART,
+  ]
+}
+
+function onSettling(
+  situation: Situation,
+  { who, queues }: Waiting,
+  { unblockedBy, cause }: Behind<'settling'>,
+): Advice[] {
+  const then = `Then ${who} ${queues ? 'writes' : 'can try again'}.`
+  const why = `After ${describeCause(cause)}, the API gets time to finish. ${then}`
+  const remedy =
+    cause?.is === 'status' && cause.status < 400 && !cause.isSettleConfigured
+      ? [{ what: `To shorten later waits, ${adviseOnSettle(cause.status)}.` }]
+      : []
+  if (waitOf(situation) === 'soon') return [nothing(why), ...remedy]
+  return [{ what: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }, ...remedy, NO_RESTART]
+}
+
+function describeCause(cause: Behind<'settling'>['cause']): string {
+  if (cause?.is === 'status') return `a ${cause.status}`
+  if (cause?.is === 'overdue') return 'the proxy has closed the connection of an overdue write'
+  if (cause?.is === 'unknown') return 'an unknown outcome, or messages on a WebSocket'
+  return 'an unknown outcome, messages on a WebSocket, or a status such as 202 or 504'
+}
+
+function onLease(situation: Situation, { who }: Waiting, blocker: Behind<'lease'>): Advice[] {
+  const { now, view } = situation
+  const holder = readable(blocker.lease.holder, 40)
+  if (waitOf(situation) === 'soon') {
+    const expires = `its lease expires in ${duration(blocker.unblockedBy - now)}`
+    return [nothing(`If ${holder} stays silent, ${expires}, and ${who} gets the scope at once.`)]
+  }
+  if (blocker.isSilent) return onSilentHolder(situation, blocker)
+  return [
+    nothing(`${who} gets the scope when ${holder} is done.`),
+    {
+      what: `If ${who} cannot wait, end the lease of ${holder}.`,
+      why: `From then on, writes of ${holder} are refused.`,
+      command: command('release', view.scope, blocker.lease.token),
+    },
+  ]
+}
+
+function onSilentHolder({ view }: Situation, { lease }: Behind<'lease'>): Advice[] {
+  const holder = readable(lease.holder, 40)
+  return [
+    {
+      what: `If ${holder} is dead, end its lease.`,
+      why: `Others can then take the scope. If ${holder} wakes up, its writes are refused.`,
+      command: command('release', view.scope, lease.token),
+    },
+  ]
+}

@@ -1,0 +1,125 @@
+/**
+ * The lines in which `history`, `show` and the page list history entries. Their texts are not
+ * sanitized.
+ */
+import type { HistoryEntry, HistoryEvent } from '../../evidence/history/history.ts'
+import type { Tone } from '../words.ts'
+import { wasLetThrough, withoutDoubles, wouldBeRefused } from './entries.ts'
+
+export interface HistoryLine {
+  /** When it happened last, as ISO 8601. */
+  readonly until: string
+  readonly scope: string
+  /** With its count: `stale_write ×2`. */
+  readonly event: string
+  readonly tone: Tone | undefined
+  readonly token: string
+  readonly mark: string
+  readonly who: string
+  /** Empty if it is the same as `who`. */
+  readonly address: string
+  /** The request, and its result. */
+  readonly what: string
+  /** Set only for an interrupted write, because the API's log may say what became of it. */
+  readonly requestId: string | undefined
+}
+
+/** Both `entries` and the result are newest first. */
+export function historyLinesOf(entries: readonly HistoryEntry[]): HistoryLine[] {
+  return folded(withoutDoubles(entries)).map((entry) => {
+    const { until, scope = '', event, count, token = '', mark = '' } = entry
+    return {
+      until,
+      scope,
+      event: count === 1 ? event : `${event} ×${count}`,
+      tone: TONES.get(event),
+      token,
+      mark,
+      ...senderCells(entry),
+      what: whatOf(entry),
+      requestId: wasInterrupted(entry) ? entry.requestId : undefined,
+    }
+  })
+}
+
+function wasInterrupted({ event, result }: HistoryEntry): boolean {
+  return event === 'outcome_unknown' || event === 'superseded' || result === 'incomplete'
+}
+
+const TONES: ReadonlyMap<HistoryEvent, Tone> = new Map([
+  ['takeover', 'strong'],
+  ['lease_granted', 'strong'],
+  ['released_by_hand', 'strong'],
+  ['raised_by_hand', 'strong'],
+  ['reset_by_hand', 'strong'],
+  ['lease_refused', 'wait'],
+  ['barrier_timeout', 'wait'],
+  ['outcome_unknown', 'wait'],
+  ['settle_too_short', 'wait'],
+  ['stale_write', 'refused'],
+  ['unissued_write', 'refused'],
+  ['write_refused', 'refused'],
+])
+
+/** Events that clients repeat. */
+const REPEATED: readonly HistoryEvent[] = [
+  'write',
+  'stale_write',
+  'unissued_write',
+  'write_refused',
+  'write_passed',
+  'barrier_timeout',
+  'lease_refused',
+]
+
+interface Folded extends HistoryEntry {
+  /** The history has merged several requests, and kept just one of them. */
+  readonly isExample: boolean
+}
+
+/** Merges equal entries while their scope keeps the same owner. */
+function folded(entries: readonly HistoryEntry[]): Folded[] {
+  const lines: Folded[] = []
+  const newest = new Map<string | undefined, Map<string, number>>()
+  for (const entry of entries) {
+    const { event, scope, token, mark, result, method, path, remote } = entry
+    const ofScope = newest.get(scope) ?? new Map<string, number>()
+    newest.set(scope, ofScope)
+    if (!REPEATED.includes(event)) ofScope.clear()
+    const key = JSON.stringify([event, token, mark, result, method, path, whoOf(entry), remote])
+    const index = ofScope.get(key) ?? lines.length
+    const line = lines[index]
+    const count = entry.count + (line?.count ?? 0)
+    lines[index] = {
+      ...(line ?? entry),
+      count,
+      isExample: entry.count > 1 || line?.isExample === true,
+    }
+    ofScope.set(key, index)
+  }
+  return lines
+}
+
+function whoOf({ by, holder, client, remote }: HistoryEntry): string {
+  return by ?? holder ?? client ?? remote ?? ''
+}
+
+const example = (text: string) => (text === '' ? '' : `e.g. ${text}`)
+
+/**
+ * The history merges only accepted writes across senders, so only their sender is shown as an
+ * example. Their holder is still certain.
+ */
+function senderCells(line: Folded): Pick<HistoryLine, 'who' | 'address'> {
+  const who = whoOf(line)
+  const address = line.remote === who ? '' : (line.remote ?? '')
+  if (!line.isExample || line.event !== 'write') return { who, address }
+  return { who: line.holder ?? example(who), address: example(address) }
+}
+
+function whatOf(line: Folded): string {
+  const { method, path, result = '', isExample } = line
+  const request = [method, path].filter((part) => part !== undefined).join(' ')
+  const fate = wasLetThrough(line) ? `${result}, ${wouldBeRefused(line)}` : result
+  return `${isExample ? example(request) : request} ${fate}`.trim()
+}

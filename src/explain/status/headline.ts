@@ -1,0 +1,237 @@
+/**
+ * The first lines of the status. The proxy cannot tell a forgotten job from a scanner, or see one
+ * failing worker among working ones. So refusals, timeouts and the API's last failure are stated
+ * even without a finding.
+ */
+import { maxBy, sumBy } from '../../base/lists.ts'
+import { isRecent } from '../findings/evidence.ts'
+import type { Finding, RouteView, Severity } from '../findings/finding.ts'
+import { kindOf } from '../findings/kinds.ts'
+import { countReads, describeReads, lastLostReads } from '../findings/topics/reads.ts'
+import { nameRoute, nameWriters, type Described } from '../findings/wording.ts'
+import { STALE } from '../../evidence/records/types.ts'
+import { firstRemedy, type Advice } from '../remedies/advice.ts'
+import { remedyFor } from '../remedies/remedies.ts'
+import type { Overview } from '../views.ts'
+import {
+  ago,
+  countOf,
+  listFirst,
+  listNames,
+  MINUTE,
+  readable,
+  thousands,
+  zonedTime,
+} from '../words.ts'
+
+export interface Headline extends Described {
+  /**
+   * `neutral`: all findings are notes, but requests were refused, have timed out or have failed at
+   * the API.
+   */
+  readonly severity: Severity | 'neutral'
+}
+
+/** The headline if all findings are notes. */
+export function describeHealth(overview: Overview): Headline {
+  const passed = describePassed(overview)
+  const detail = `${countOf(overview.total, 'scope', 'has', 'have')} a mark.`
+  const refusals = describeRefusals(overview)
+  const timeout = describeTimeout(overview)
+  const failure = describeFailure(overview)
+  if ((refusals ?? timeout ?? failure) === undefined)
+    return { severity: 'note', title: 'All is well.', text: passed, detail, advice: [] }
+  const forRefusals = refusals === undefined ? [] : remedyRefusals(overview)
+  const forFailure = failure === undefined ? [] : remedyFor('api_error')
+  const forTimeout = timeout === undefined ? [] : remedyFor('timed_out')
+  // No write has worked on that route since, so "Writes pass" would have no evidence.
+  if (failure?.isLast === true) {
+    return {
+      severity: 'neutral',
+      title: 'At least one write has failed at the API.',
+      text: joinFacts(failure.text, ...describeLostWork(undefined, overview), timeout, passed),
+      detail,
+      advice: [...forFailure, ...forRefusals, ...forTimeout],
+    }
+  }
+  const refused = [...describeCount(overview), ...describeRefusedNames(overview)]
+  const atApi = timeout === undefined ? 'failed at the API' : 'timed out'
+  return {
+    severity: 'neutral',
+    title: `Writes pass, but ${refusals ?? `at least one has ${atApi}`}.`,
+    text: joinFacts(...refused, timeout, failure?.text, passed),
+    detail,
+    advice: [...forRefusals, ...forFailure, ...forTimeout],
+  }
+}
+
+function joinFacts(...facts: (string | undefined)[]): string {
+  return facts.filter((fact) => fact !== undefined).join(' ')
+}
+
+/**
+ * Says what the findings are based on, and what they do not cover. A proxy knows only the replicas
+ * that share its store.
+ */
+export function describeBasis(overview: Overview): string {
+  const { replicas, findings, storeCreatedAt, fencesGet, now } = overview
+  // `replicas` and `findings` come from separate queries, and a replica may have answered only one
+  // of them.
+  const silent = Math.max(
+    replicas.filter(({ trouble }) => trouble !== undefined).length,
+    findings.filter(({ kind }) => kind === 'replica_unreadable').length,
+  )
+  const all = replicas.length + 1
+  const sentences = [
+    `${silent > 0 ? `${all - silent} of ` : ''}${countOf(all, 'replica')} answered.`,
+  ]
+  if (storeCreatedAt !== undefined)
+    sentences.push(
+      `It created a new store at ${zonedTime(Date.parse(storeCreatedAt), Date.parse(now))}, which is normal only at a first start.`,
+    )
+  if (!fencesGet) sentences.push('A GET is compared only if it names its scope.')
+  return sentences.join(' ')
+}
+
+/**
+ * States how many requests were refused, unless the finding in the headline already does, and which
+ * names are not allowed.
+ */
+export function describeLostWork(headline: Finding | undefined, overview: Overview): string[] {
+  const { writes, leases } = overview.refused
+  const isAboutThem =
+    headline?.kind === 'leases_refused' ||
+    (headline?.kind === 'refusals' && headline.handling === 'refused') ||
+    (headline?.kind === 'writes_refused' && !STALE.has(headline.reason))
+  const names = describeRefusedNames(overview)
+  if (writes + leases === 0 || (isAboutThem && headline.count === writes + leases)) return names
+  return [
+    `In the last 26 hours, ${countRefused(writes, leases)}, ${notCounting(leases)}.`,
+    ...names,
+  ]
+}
+
+/** Explains the count in "Writes pass, but …". */
+function describeCount({ refused }: Overview): string[] {
+  const { writes, leases } = refused
+  return writes + leases === 0 ? [] : [`That is for the last 26 hours, ${notCounting(leases)}.`]
+}
+
+/** `2 writes and 1 lease request were refused` */
+function countRefused(writes: number, leases: number): string {
+  const counts = [
+    ...(writes > 0 ? [countOf(writes, 'write')] : []),
+    ...(leases > 0 ? [countOf(leases, 'lease request')] : []),
+  ]
+  return `${listNames(counts)} ${writes + leases === 1 ? 'was' : 'were'} refused`
+}
+
+function notCounting(leases: number): string {
+  return `not counting stale writes${leases > 0 ? ' or requests for a held lease' : ''}`
+}
+
+function describeRefusedNames({ refused }: Overview): string[] {
+  const names = refused.names.map((name) => `"${readable(name, 40)}"`)
+  if (names.length === 0) return []
+  const listed = listFirst(names, 3)
+  return [
+    names.length === 1
+      ? `The name ${listed} is not allowed.`
+      : `The names ${listed} are not allowed.`,
+  ]
+}
+
+function describePassed({ routes, now }: Overview): string {
+  const counted = routes.filter((route) => route.fenced + countStale(route) > 0)
+  const since = Math.min(...counted.map((route) => Date.parse(route.since ?? now)))
+  const fenced = sumBy(counted, (route) => route.fenced)
+  const stale = sumBy(counted, countStale)
+  const passed = `${countOf(fenced, 'write', 'has', 'have')} passed the fence since ${zonedTime(since, Date.parse(now))}.`
+  if (stale === 0) return passed
+  return `${passed} In that time, ${countOf(stale, 'stale write', 'was', 'were')} refused.`
+}
+
+function countStale({ refusals }: RouteView): number {
+  return sumBy(refusals, ({ reason, handling, count }) =>
+    reason === 'stale' && handling === 'refused' ? count : 0,
+  )
+}
+
+/** Completes "Writes pass, but …". */
+function describeRefusals(overview: Overview): string | undefined {
+  const { refused, findings, routes, now } = overview
+  const { writes, leases } = refused
+  if (leases > 0) return countRefused(writes, leases)
+  const invalid = findings.find((one) => one.kind === 'invalid_requests')
+  const age = (at: string) => ago(at, Date.parse(now))
+  const reads = lastLostReads(overview)
+  if (writes === 0 && reads !== undefined) return countReads(reads)
+  if (writes === 0) return invalid && `an invalid request was refused ${age(invalid.until)}`
+  const count = `${thousands(writes)} ${writes === 1 ? 'was' : 'were'} refused`
+  const rows = routes
+    .flatMap(({ refusals }) => refusals)
+    .filter(({ handling, reason }) => handling === 'refused' && !STALE.has(reason))
+  const last = maxBy(rows, ({ until }) => Date.parse(until))
+  // A later invalid request may or may not have been a write.
+  if (last === undefined || (invalid !== undefined && invalid.until > last.until)) return count
+  return `${count}${writes === 1 ? '' : ', the last'} ${age(last.until)}`
+}
+
+function describeTimeout({ routes, now }: Overview): string | undefined {
+  const timeouts = routes.flatMap(({ route, lastTimeoutAt: at }) => (at ? { route, at } : []))
+  const last = maxBy(timeouts, ({ at }) => Date.parse(at))
+  if (last === undefined || !isRecent(Date.parse(last.at), Date.parse(now))) return undefined
+  return `A write to ${nameRoute(last.route)} timed out ${ago(last.at, Date.parse(now))}.`
+}
+
+/**
+ * A failure this recent is stated even if later writes have worked, because those may come from
+ * other workers.
+ */
+const JUST_FAILED_MS = 5 * MINUTE
+
+/**
+ * Describes the last failure at the API. `isLast` means that no write has worked on its route since.
+ * Leaves timeouts to `describeTimeout`.
+ */
+function describeFailure(overview: Overview): { text: string; isLast: boolean } | undefined {
+  const now = Date.parse(overview.now)
+  const failures = overview.routes
+    .flatMap(({ route, lastFailureAt: at, lastTimeoutAt, lastSuccessAt = '' }) =>
+      at === undefined || at === lastTimeoutAt ? [] : { route, at, isLast: lastSuccessAt < at },
+    )
+    .filter(({ at, isLast }) =>
+      isLast ? isRecent(Date.parse(at), now) : now - Date.parse(at) < JUST_FAILED_MS,
+    )
+  const last = maxBy(failures, ({ at }) => Date.parse(at))
+  if (last === undefined) return undefined
+  const since = last.isLast ? ', and none has worked there since' : ''
+  const text = `A write to ${nameRoute(last.route)} got a 5xx or no response ${ago(last.at, now)}${since}.`
+  return { text, isLast: last.isLast }
+}
+
+/** Prefers refusals that only a worker can cause over those that any scanner can cause. */
+function remedyRefusals(overview: Overview): readonly Advice[] {
+  const { findings, refused, now } = overview
+  const hasNames = refused.names.length > 0
+  const forNames = hasNames ? remedyFor('unknown_name', { overview }) : []
+  const listed = findings
+    .filter((one) => 'handling' in one)
+    .filter(({ handling }) => handling === 'refused')
+  // Skip the writes that were refused for their name, because `forNames` covers them.
+  const routed = listed.filter(
+    (one) => one.kind === 'refusals' && !(hasNames && one.reason === 'unscoped'),
+  )
+  const last = maxBy(routed, ({ until }) => Date.parse(until))
+  if (last !== undefined) {
+    const { advice } = kindOf(last).describe(last, overview, Date.parse(now))
+    return [...forNames, ...firstRemedy(advice)]
+  }
+  if (hasNames) return forNames
+  const reads = lastLostReads(overview)
+  if (reads !== undefined)
+    return firstRemedy(describeReads(reads, overview, Date.parse(now)).advice)
+  const unrouted = listed.find(({ kind }) => kind === 'no_route')
+  if (unrouted === undefined || refused.leases > 0) return remedyFor('unlisted')
+  return remedyFor('unmatched', { who: nameWriters(unrouted) })
+}

@@ -1,0 +1,55 @@
+/** What to do about a copy in the store's place. The start message, the log and `status` share it. */
+import type { Case } from '../base/explanation.ts'
+import { generationSteps } from './no-store-advice.ts'
+
+/** A file that has the marks of a store, but may lack newer ones: a backup, or a migration's source. */
+export type CopyKind = 'backup' | 'migrated'
+
+export const WHY_NO_COPY: Readonly<Record<CopyKind, string>> = {
+  backup: 'It lacks the marks that have risen since it was made, so stale writes could pass.',
+  migrated:
+    'It lacks the marks that have risen in the shared store since, so stale writes could pass.',
+}
+
+/**
+ * @param commandOf returns the command line of a subcommand, with the flags that select the store
+ * @param file the path of the copy as a word of a command, or a placeholder
+ */
+export function copyCases(
+  kind: CopyKind,
+  commandOf: (name: string) => string,
+  file: string,
+): Case[] {
+  const useAsItIs = {
+    text: "In the proxy's directory and environment, make that file the store. A running proxy opens it by itself:",
+    command: `${commandOf('restore')} ${file} --current`,
+  }
+  const lockOut = [
+    ...generationSteps(),
+    {
+      text: "In the proxy's directory and environment, lock old owners out. A running proxy then opens the store:",
+      command: `${commandOf('store resume')} --generation N`,
+    },
+  ]
+  if (kind === 'backup') {
+    return [
+      { condition: 'Only if no mark has risen since the backup was made', steps: [useAsItIs] },
+      { condition: 'Otherwise', steps: lockOut },
+    ]
+  }
+  const stopReplicas = { text: 'Stop all replicas of the shared store, for good.' }
+  return [
+    {
+      condition: 'If the shared store is to fence this API',
+      steps: [
+        { text: 'If "store migrate" has not succeeded, repeat it.' },
+        { text: 'Stop this proxy for good, or restart it with the settings of the shared store.' },
+      ],
+    },
+    {
+      condition: 'Or, to go back to that file, only if no mark has risen in the shared store',
+      steps: [stopReplicas, useAsItIs],
+    },
+    { condition: 'Otherwise, to go back to that file', steps: [stopReplicas, ...lockOut] },
+  ]
+}

@@ -1,0 +1,67 @@
+import type { ComponentChild } from 'preact'
+import type { Dot, Lane, Span } from '../explain/scope/lanes.ts'
+import type { Range } from './range.ts'
+
+type Kind = Span['is'] | Dot['is'] | 'hope'
+
+/** For the legend, the lanes' notes and screen readers. */
+export const LABELS: Readonly<Record<Kind, string>> = {
+  owns: 'owner',
+  write: 'write',
+  quiet: 'not heard from',
+  over: 'no longer owner',
+  refused: 'stale write refused',
+  unknown: 'outcome unknown',
+  open: 'write in flight',
+  waits: 'waiting',
+  hope: 'continues by then',
+}
+
+const SYMBOLS = {
+  refused: 'M-3.7-3.7 3.7 3.7M3.7-3.7-3.7 3.7',
+  unknown: 'M-3-2.2a3 3 0 1 1 4.4 2.6Q0 1.2 0 2.4M0 5.4v.1',
+}
+
+/** A dot that has a symbol. */
+export function Badge({ is, x, y }: { is: keyof typeof SYMBOLS; x: number; y: number }) {
+  return (
+    <g class={is} transform={`translate(${x} ${y})`}>
+      <circle r="10" />
+      <path d={SYMBOLS[is]} />
+    </g>
+  )
+}
+
+function pictureOf(kind: Kind): ComponentChild {
+  if (kind === 'refused' || kind === 'unknown') return <Badge is={kind} x={14} y={7} />
+  if (kind === 'hope')
+    return [<path class="hope" d="M1 7h12" />, <circle class="hope" cx="18" cy="7" r="5" />]
+  if (kind === 'write') return [pictureOf('owns'), <path class="write" d="M8 3v8M16 3v8" />]
+  return <rect class={kind} x="1" y="1" width="22" height="12" rx="2" />
+}
+
+/** The legend. Lists only the symbols that the timeline shows. */
+export function Key({ lanes, range }: { readonly lanes: readonly Lane[]; readonly range: Range }) {
+  const occurs = new Set(lanes.flatMap((lane) => kindsIn(lane, range)))
+  const kinds = (Object.keys(LABELS) as Kind[]).filter((kind) => occurs.has(kind))
+  return (
+    <ul class="key" aria-hidden="true">
+      {kinds.map((kind) => (
+        <li key={kind} class="owner">
+          <svg width="24" height="14">
+            {pictureOf(kind)}
+          </svg>
+          {LABELS[kind]}
+        </li>
+      ))}
+    </ul>
+  )
+}
+
+function kindsIn({ spans, dots, unblockedBy }: Lane, { from, to }: Range): Kind[] {
+  return [
+    ...spans.filter((span) => span.to >= from && span.from <= to).map(({ is }) => is),
+    ...dots.filter(({ at }) => at >= from && at <= to).map(({ is }) => is),
+    ...(unblockedBy === undefined ? [] : ['hope' as const]),
+  ]
+}

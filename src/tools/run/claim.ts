@@ -1,0 +1,249 @@
+/**
+ * With `--token`: raises the marks, and waits for older writes, before the command starts. So the
+ * command reads current data, and fences its predecessor even if it never writes.
+ *
+ * A claim changes nothing at the API, so it can be repeated after any failure.
+ */
+import { once } from 'node:events'
+import http from 'node:http'
+import https from 'node:https'
+import { asError, codeOf } from '../../base/errors.ts'
+import { parseJson } from '../../client/body.ts'
+import { encodeScope, isOvertaken } from '../../client/headers.ts'
+import { isFromProxy, problemOf } from '../../client/refusal.ts'
+import { pause } from '../../client/timers.ts'
+import { REFUSALS } from '../../http/problems.ts'
+import { readPath } from '../../http/target.ts'
+import { EXIT, RunError } from './exit.ts'
+import { MAX_HEADER_BYTES } from './messages.ts'
+import { isGatewayError } from './probe.ts'
+import {
+  CHECK_URL,
+  WAIT_LONGER,
+  adviseOn,
+  describeFailure,
+  explainOvertaken,
+  readBody,
+} from './refusals.ts'
+import { RESEND_WITHIN_MS, saysStopping } from './resend.ts'
+import type { RunSettings } from './settings.ts'
+import { connect, createAgent, reasonOf } from './transport.ts'
+
+/** How long a claim waits for a proxy that this run has never reached. */
+export const CONNECT_WITHIN_MS = 15_000
+
+/** How long the proxy may hold a claim before the user has been told why it waits. */
+const FIRST_WAIT_S = 1
+
+/** How long it may hold each later attempt. This is below the usual timeouts of gateways. */
+const WAIT_S = 10
+
+const RETRY_MS = 500
+
+/** The codes of a broken connection. Other errors, such as those of TLS, would only recur. */
+const BROKEN = /^(ECONNRESET|EPIPE|ETIMEDOUT|ABORT_ERR)$/
+
+/** The end of the proxy's explanation of a wait. It does not apply, because `run` retries. */
+const ADVICE_TO_RETRY = ' Nothing was forwarded. Try again.'
+
+/** Why a claim has to be repeated. `unreachable` means that the proxy itself has not responded. */
+interface Obstacle {
+  readonly kind: 'busy' | 'stopping' | 'unavailable' | 'unreachable'
+  readonly why: string
+}
+
+export class Claim {
+  readonly #settings: RunSettings
+  readonly #fencing: Readonly<Record<string, string>>
+  readonly #signal: AbortSignal
+  readonly #say: (message: string) => void
+  readonly #scopes: string
+  readonly #reported = new Set<string>()
+  /** When the proxy was last known to work or to stop, or else when the claim began. */
+  #outageSince = performance.now()
+  /** Until the proxy has responded, a closed port may mean a wrong URL and not a restart. */
+  #hasReachedProxy = false
+  #busySince: number | undefined
+
+  /** `fencing` has the headers of the tokens. */
+  constructor(
+    settings: RunSettings,
+    fencing: Readonly<Record<string, string>>,
+    signal: AbortSignal,
+    say: (message: string) => void,
+  ) {
+    this.#settings = settings
+    this.#fencing = fencing
+    this.#signal = signal
+    this.#say = say
+    this.#scopes = settings.terms.scopes.join(', ')
+  }
+
+  /** Resolves when the command may start. Rejects with a RunError, or the reason of `signal`. */
+  async establish(): Promise<void> {
+    for (;;) {
+      const obstacle = await this.#attempt()
+      this.#signal.throwIfAborted()
+      if (obstacle === undefined) return
+      this.#endure(obstacle)
+      await pause(RETRY_MS, this.#signal)
+    }
+  }
+
+  /** Reports the obstacle, or gives up if it has lasted too long. */
+  #endure({ kind, why }: Obstacle): void {
+    const now = performance.now()
+    this.#hasReachedProxy ||= kind !== 'unreachable'
+    if (kind === 'busy' || kind === 'stopping') this.#outageSince = now
+    if (now >= this.#outageEndsAt) throw notStarted(EXIT.unreachable, why)
+    if (kind === 'busy' && now - (this.#busySince ??= now) >= this.#settings.takeoverTimeoutMs)
+      throw notStarted(EXIT.unreachable, `${why} ${WAIT_LONGER}`)
+    this.#report({ kind, why })
+  }
+
+  get #outageEndsAt(): number {
+    return this.#outageSince + (this.#hasReachedProxy ? RESEND_WITHIN_MS : CONNECT_WITHIN_MS)
+  }
+
+  #report({ kind, why }: Obstacle): void {
+    const awaited = kind === 'busy' ? this.#scopes : 'the proxy'
+    // A wait for older writes is reported again if its reason changes, but not if it only counts down.
+    const topic = kind === 'busy' ? why.replace(/\d+ s\b/, '') : awaited
+    if (!this.#reported.has(topic)) this.#say(`waiting for ${awaited}. ${why}`)
+    this.#reported.add(topic)
+  }
+
+  /** Resolves to undefined if the command may start. */
+  async #attempt(): Promise<Obstacle | undefined> {
+    const reply = await this.#send('HEAD', this.#busySince === undefined ? FIRST_WAIT_S : WAIT_S)
+    if ('kind' in reply) return reply
+    const { response, result, isRefusal } = reply
+    const { origin } = this.#settings.url
+    const status = response.statusCode ?? 0
+    if (result === 'accepted' || result === 'observed') return undefined
+    if (saysStopping(response)) return { kind: 'stopping', why: `${origin} is stopping` }
+    if (isRefusal) return this.#explain(reply)
+    if (isGatewayError(response))
+      return { kind: 'unreachable', why: `${origin} has responded with ${status}.` }
+    this.#say(
+      `the command starts without a claim of ${this.#scopes}, so it may read outdated data. The response to the claim (${status}) did not come from a proxy that answers claims. ${CHECK_URL} A gateway must pass HEAD requests on, and the proxy must be 2.0.0 or later.`,
+    )
+    return undefined
+  }
+
+  /** Throws if the refusal is final. */
+  async #explain({ response, result }: Reply): Promise<Obstacle> {
+    // The response to a HEAD has no body, so only a GET gets the reason.
+    const again = await this.#send('GET', 0)
+    this.#signal.throwIfAborted()
+    const body = 'kind' in again || again.result !== result ? undefined : again.body
+    const failure = describeFailure(`The claim of ${this.#scopes}`, response)
+    const status = response.statusCode ?? 0
+    if (isOvertaken(result, status))
+      throw notStarted(EXIT.lost, `${failure}: ${explainOvertaken(body)}`)
+    const problem = problemOf(parseJson(body ?? ''))
+    const advice = adviseOn(response, problem, this.#settings.terms.scopes)
+    const why = `${failure}. ${advice}`.trim()
+    if (status < 500) throw notStarted(EXIT.usage, why)
+    if (result !== 'busy') return { kind: 'unavailable', why }
+    return { kind: 'busy', why: problem.detail?.replace(ADVICE_TO_RETRY, '') ?? why }
+  }
+
+  async #send(method: 'HEAD' | 'GET', waitS: number): Promise<Reply | Obstacle> {
+    const { url, host = url.host, terms } = this.#settings
+    const unreachable = (reason: string) =>
+      ({ kind: 'unreachable', why: `No response from ${url.origin}: ${reason}` }) as const
+    let obstacle = unreachable('no connection')
+    const socket = await this.#within(this.#outageEndsAt - performance.now(), (signal) =>
+      connect(url, signal, (error) => this.#report((obstacle = unreachable(reasonOf(error))))),
+    )
+    if (socket === undefined) return obstacle
+    const agent = createAgent(this.#settings)
+    const options = {
+      agent,
+      socket,
+      method,
+      path: pathOf(terms.scopes[0] ?? ''),
+      headers: { ...this.#fencing, Host: host, 'Fencing-Claim': '?1', Prefer: `wait=${waitS}` },
+      maxHeaderSize: MAX_HEADER_BYTES,
+    }
+    try {
+      // A socket that stays open during a restart accepts the connection long before the response.
+      return await this.#within(waitS * 1000 + RESEND_WITHIN_MS, (signal) =>
+        exchange(url, { ...options, signal }),
+      )
+    } catch (error) {
+      const code = codeOf(error) ?? ''
+      obstacle = unreachable(code === 'ABORT_ERR' ? 'timed out' : reasonOf(asError(error)))
+      if (BROKEN.test(code)) return obstacle
+      throw notStarted(EXIT.unreachable, obstacle.why)
+    } finally {
+      agent.destroy()
+      socket.destroy()
+    }
+  }
+
+  /** The signal for `step` is aborted after `ms`, or if the run is interrupted. */
+  async #within<T>(ms: number, step: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const late = new AbortController()
+    const timer = setTimeout(() => late.abort(), Math.max(ms, RETRY_MS))
+    try {
+      return await step(AbortSignal.any([this.#signal, late.signal]))
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+}
+
+interface Reply {
+  readonly response: http.IncomingMessage
+  /** The value of `Fencing-Result`. */
+  readonly result: string | undefined
+  /** Whether the proxy itself has refused the claim. */
+  readonly isRefusal: boolean
+  readonly body: string | undefined
+}
+
+async function exchange(url: URL, options: https.RequestOptions): Promise<Reply> {
+  const request = (url.protocol === 'http:' ? http : https).request(url, options)
+  request.on('error', () => undefined).end()
+  const [response] = (await once(request, 'response')) as [http.IncomingMessage]
+  const text = readBody(
+    options.method,
+    response.on('error', () => undefined),
+  )
+  const header = (name: string) => response.headers[name]?.toString()
+  const result = header('fencing-result')
+  const status = response.statusCode ?? 0
+  const isRefusal =
+    result !== undefined &&
+    status >= 400 &&
+    (isUsualStatus(result, status) || (await isFromProxy({ header, text: () => text })))
+  return { response, result, isRefusal, body: isRefusal ? await text : undefined }
+}
+
+/**
+ * Whether the proxy refuses with `status` by default. That identifies a refusal whatever a gateway
+ * does to the other headers. `Fencing-Result` alone does not, because an observing proxy of 1.0.4
+ * forwards the claim, and adds that header to the API's response.
+ */
+function isUsualStatus(result: string, status: number): boolean {
+  return Object.entries(REFUSALS).some(
+    ([name, entry]) => name === result && entry.status === status,
+  )
+}
+
+/**
+ * A gateway may send only some paths to the proxy, so the claim goes to its scope, if that is a
+ * path which all servers read alike.
+ */
+function pathOf(scope: string): string {
+  if (!scope.startsWith('/')) return '/'
+  const target = encodeScope(scope)
+  const path = readPath(target)
+  return 'disputes' in path && path.disputes.length === 0 ? target : '/'
+}
+
+function notStarted(exitCode: number, why: string): RunError {
+  return new RunError(exitCode, `the command was not started. ${why}`)
+}
