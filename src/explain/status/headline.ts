@@ -71,10 +71,11 @@ function joinFacts(...facts: (string | undefined)[]): string {
 
 /**
  * Says what the findings are based on, and what they do not cover. A proxy knows only the replicas
- * that share its store.
+ * that share its store. A note that every status repeats teaches the reader to skip the line, so
+ * the short form has each one only until a fenced write has worked.
  */
-export function describeBasis(overview: Overview): string {
-  const { replicas, findings, storeCreatedAt, fencesGet, now } = overview
+export function describeBasis(overview: Overview, form: 'short' | 'full'): string {
+  const { replicas, findings, routes, storeCreatedAt, fencesGet, now } = overview
   // `replicas` and `findings` come from separate queries, and a replica may have answered only one
   // of them.
   const silent = Math.max(
@@ -85,11 +86,18 @@ export function describeBasis(overview: Overview): string {
   const sentences = [
     `${silent > 0 ? `${all - silent} of ` : ''}${countOf(all, 'replica')} answered.`,
   ]
-  if (storeCreatedAt !== undefined)
+  const isNews = (since = '') =>
+    form === 'full' ||
+    routes.every(({ fenced, lastSuccessAt = '' }) => fenced === 0 || lastSuccessAt <= since)
+  if (
+    storeCreatedAt !== undefined &&
+    isRecent(Date.parse(storeCreatedAt), Date.parse(now)) &&
+    isNews(storeCreatedAt)
+  )
     sentences.push(
       `It created a new store at ${zonedTime(Date.parse(storeCreatedAt), Date.parse(now))}, which is normal only at a first start.`,
     )
-  if (!fencesGet) sentences.push('A GET is compared only if it names its scope.')
+  if (!fencesGet && isNews()) sentences.push('A GET is compared only if it names its scope.')
   return sentences.join(' ')
 }
 

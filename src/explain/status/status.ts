@@ -54,6 +54,7 @@ export function describeStatus(overview: Overview, linksScopes = false): Status 
   const advice = problems.length === 0 ? top.headline.advice : adviceOn(advised, overview)
   return {
     ...top,
+    basis: describeBasis(overview, 'full'),
     routes: describeRoutes(overview.routes, FULL, now),
     names: describeNames(overview.names ?? [], FULL, now),
     notes: describeAll(notes, overview),
@@ -84,6 +85,7 @@ export function summarizeStatus(overview: Overview): Status {
   return {
     ...top,
     headline: { ...top.headline, detail: undefined },
+    basis: describeBasis(overview, 'short'),
     routes: describeRoutes(overview.routes, SHORT, now),
     names: describeNames(overview.names ?? [], SHORT, now),
     notes: summarize(notes),
@@ -153,10 +155,9 @@ function withHeadline(
   statements: readonly Statement[],
   first: Finding | undefined,
   overview: Overview,
-): Pick<Status, 'headline' | 'problems' | 'basis'> {
+): Pick<Status, 'headline' | 'problems'> {
   const [headline, ...problems] = statements
-  const basis = describeBasis(overview)
-  if (headline === undefined) return { headline: describeHealth(overview), problems, basis }
+  if (headline === undefined) return { headline: describeHealth(overview), problems }
   const text = [headline.text, ...describeLostWork(first, overview)].join(' ').trim()
-  return { headline: { ...headline, text }, problems, basis }
+  return { headline: { ...headline, text }, problems }
 }

@@ -18,18 +18,28 @@ async function statusOf(it: Stage): Promise<string> {
 describe('the sentence about GET', () => {
   const GET = /A GET is compared only if/
 
-  test('is there until a route fences GET', async (t) => {
+  test('leaves the short status once a write has worked, also across a restart', async (t) => {
     const it = await stage(t)
+    await it.send(WRITE)
+    assert.match((await it.run('status')).text, GET)
     await it.send(WRITE, 42)
-    assert.match(await statusOf(it), /^All is well.*\n.*A GET is compared only if/)
-    assert.match((await it.run('status --verbose')).text, GET)
+    assert.doesNotMatch((await it.run('status')).text, GET)
+    await it.restart()
+    assert.doesNotMatch((await it.run('status')).text, GET)
+  })
+
+  test('is in the full status until a route fences GET', async (t) => {
+    const it = await stage(t)
+    const full = async () => (await it.run('status --verbose')).text
+    await it.send(WRITE, 42)
+    assert.match(await full(), GET)
     const listing = (mode: string) => ({
       routes: [{ path: JOBS }, { path: '/jobs/{job:int}/undeploy', methods: ['get'], mode }],
     })
     await it.reload(listing('pass'))
-    assert.match(await statusOf(it), GET)
+    assert.match(await full(), GET)
     await it.restart(listing('enforce'))
-    assert.doesNotMatch((await it.run('status')).text, GET)
+    assert.doesNotMatch(await full(), GET)
   })
 
   test('comes with the advice to enforce', async (t) => {
@@ -37,6 +47,17 @@ describe('the sentence about GET', () => {
     await it.send(WRITE, 42)
     assert.match(await statusOf(it), /A GET is compared only if[^]*without --observe/)
   })
+})
+
+test('a new store is news until a write has worked, and in the full status for 26 hours', async (t) => {
+  const NEW = /It created a new store/
+  const it = await stage(t, { store: { create: 'always' } })
+  assert.match((await it.run('status')).text, NEW)
+  await it.send(WRITE, 42)
+  assert.doesNotMatch((await it.run('status')).text, NEW)
+  assert.match((await it.run('status --verbose')).text, NEW)
+  it.pass(27 * HOUR)
+  assert.doesNotMatch((await it.run('status --verbose')).text, NEW)
 })
 
 test('advice that replaces the routes says to keep their waits, and those that fence GET', async (t) => {

@@ -114,14 +114,14 @@ describe('the headline', () => {
       ['409'],
     )
     await it.restart()
-    assert.match(await statusOf(it), /^All is well.*\n1 replica answered\. A GET/)
+    assert.match(await statusOf(it), /^All is well.*\n1 replica answered\.\n/)
   })
 })
 
 test('the first lines count the replicas that have answered', () => {
   const replicas = [{ address: 'a:1' }, { address: 'b:1', trouble: 'no response' }]
   assert.equal(
-    describeBasis({ ...CALM, replicas }),
+    describeBasis({ ...CALM, replicas }, 'full'),
     '2 of 3 replicas answered. A GET is compared only if it names its scope.',
   )
 })
@@ -138,7 +138,7 @@ test('the first lines name a new store that has opened late', async (t) => {
   }
   const it = await stage(t, { store: { create: 'always' } }, {}, { store })
   await until(() => it.log.some(({ event }) => event === 'store_warning'))
-  assert.match(describeBasis(await it.overview()), /It created a new store at 09:14 UTC/)
+  assert.match(describeBasis(await it.overview(), 'short'), /It created a new store at 09:14 UTC/)
 })
 
 describe('the short form', () => {
