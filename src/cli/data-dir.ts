@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { SOCKET } from '../admin/socket-path.ts'
 import { DATA, dataFolderOf, type DataFolder } from '../config/config.ts'
 import { formatConfigError } from '../config/errors.ts'
-import { findUnexpanded, refusalOf } from '../config/unexpanded.ts'
+import { findUnexpanded, explainUnexpanded } from '../config/unexpanded.ts'
 import { INSTALLED_DATA, STORE_FILE, SUB_PATH } from '../config/volume.ts'
 import { CommandError } from './admin-client.ts'
 
@@ -40,7 +40,7 @@ export function foldersOf({ config, data }: DataDirFlags, env: NodeJS.ProcessEnv
   const syntax = findUnexpanded(folder.path)
   if (syntax !== undefined && !existsSync(folder.path)) {
     throw new CommandError(
-      `the directory ${folder.path} (${folder.from}) ${refusalOf(syntax)}`,
+      `the directory ${folder.path} (${folder.from}) ${explainUnexpanded(syntax)}`,
       true,
     )
   }

@@ -4,24 +4,24 @@ import { $ZodArray } from 'zod/v4/core'
 import { MASK } from '../base/secrets.ts'
 import { describeFound, formatPath, nearest, type ConfigError } from './errors.ts'
 import { canHoldSecret } from './secrets.ts'
-import { keysOf, shapeOf, unwrap } from './shape.ts'
+import { keysOf, fieldsOfSchema, unwrap } from './shape.ts'
 import type { RawSettings } from './sources.ts'
 import { STORE_TYPES, STORES } from './store.ts'
 
 function schemaBelow(schema: z.core.$ZodType, key: PropertyKey): z.core.$ZodType | undefined {
   if (schema instanceof $ZodArray) return schema._zod.def.element
-  return shapeOf(schema)?.[String(key)]
+  return fieldsOfSchema(schema)?.[String(key)]
 }
 
 /** The keys of the mapping at `path`. */
 function namesAt(root: z.core.$ZodType, path: readonly PropertyKey[]): string[] {
   let schema: z.core.$ZodType | undefined = root
   for (const key of path) schema = schema && schemaBelow(unwrap(schema), key)
-  return Object.keys((schema && shapeOf(unwrap(schema))) ?? {})
+  return Object.keys((schema && fieldsOfSchema(unwrap(schema))) ?? {})
 }
 
 /** Converts an issue that the schema `root` found in `given` to errors for the user. */
-export function explain(
+export function explainIssue(
   root: z.core.$ZodType,
   issue: z.core.$ZodIssue,
   given: RawSettings,

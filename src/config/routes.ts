@@ -153,7 +153,7 @@ function checkMissingScope(settings: RouteSettings, context: z.RefinementCtx): v
 
 function checkLiteral(settings: RouteSettings, context: z.RefinementCtx): void {
   if (settings.paths !== 'literal') return
-  const scope = hasOwnScope(settings) ? scopeOf(settings) : undefined
+  const scope = hasOwnScope(settings) ? scopeTemplateOf(settings) : undefined
   if (keyStartOf({ ...settings, scope }) !== undefined) return
   const message =
     'has no effect: it applies to the key after the segments that make the scope, and their number must be fixed; use a path such as /{bucket}/{job}/**'
@@ -209,7 +209,7 @@ export function hasOwnScope({ mode, scope, declare }: RouteSettings): boolean {
  * The scope of a route. The default is its path without the types of names and without a final
  * `/**`.
  */
-export function scopeOf({ path, scope }: Pick<RouteSettings, 'path' | 'scope'>): string {
+export function scopeTemplateOf({ path, scope }: Pick<RouteSettings, 'path' | 'scope'>): string {
   return scope ?? (path.replace(/\/\*\*$/, '').replace(/\{([^}:*]*)[^}]*\}/g, '{$1}') || '/')
 }
 

@@ -14,9 +14,11 @@ export function unwrap(schema: Schema): Schema {
   return optional ? unwrap(schema.unwrap()) : schema
 }
 
-export function shapeOf(schema: Schema): Readonly<Record<string, Schema>> | undefined {
+export function fieldsOfSchema(schema: Schema): Readonly<Record<string, Schema>> | undefined {
   if (schema instanceof $ZodDiscriminatedUnion) {
-    const options = schema._zod.def.options.map((option) => Object.entries(shapeOf(option) ?? {}))
+    const options = schema._zod.def.options.map((option) =>
+      Object.entries(fieldsOfSchema(option) ?? {}),
+    )
     return Object.fromEntries(options.flat())
   }
   return schema instanceof $ZodObject ? schema._zod.def.shape : undefined
@@ -32,11 +34,11 @@ export interface Key {
  */
 export function keysOf(schema: Schema, path: readonly string[] = []): Key[] {
   const inner = unwrap(schema)
-  const shape = shapeOf(inner)
+  const shape = fieldsOfSchema(inner)
   if (shape !== undefined) {
     return Object.entries(shape).flatMap(([key, value]) => keysOf(value, [...path, key]))
   }
-  if (inner instanceof z.ZodArray && shapeOf(inner.element) !== undefined) return []
+  if (inner instanceof z.ZodArray && fieldsOfSchema(inner.element) !== undefined) return []
   return [{ path, schema }]
 }
 

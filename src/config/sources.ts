@@ -8,7 +8,7 @@ import { describeFound, formatPath, nearest, type ConfigError } from './errors.t
 import { readSettingsFile, type FileOptions, type SettingsFile } from './file.ts'
 import { isMapping, keysOf, type Key, type Schema } from './shape.ts'
 import { normalize, splitList, splitPathList, splitPatterns } from './normalize.ts'
-import { refusalOf, unexpandedPaths } from './unexpanded.ts'
+import { explainUnexpanded, unexpandedPaths } from './unexpanded.ts'
 
 export interface Sources extends FileOptions {
   /** A YAML or JSON file. The default is the file that FENCING_PROXY_CONFIG names, or none. */
@@ -147,7 +147,7 @@ function unexpandedErrors(given: RawSettings): ConfigError[] {
       path: formatPath(setting),
       from: given.from(setting),
       found: describeFound(value, setting),
-      allowed: refusalOf(syntax),
+      allowed: explainUnexpanded(syntax),
     }))
 }
 

@@ -67,6 +67,6 @@ export function unexpandedPaths({ data, store }: StorageSettings): UnexpandedPat
 }
 
 /** Why a path with `syntax` is refused. Completes "<setting>: …". */
-export function refusalOf(syntax: string): string {
+export function explainUnexpanded(syntax: string): string {
   return `has ${syntax}, which fencing-proxy does not expand; write the full path, or let a shell expand it`
 }

@@ -15,12 +15,12 @@ export function credentialsOf(req: IncomingMessage, clients: Clients): Credentia
   // Node joins repeated headers with ", ", which no valid key contains.
   const key = req.headers['fencing-key']?.toString()
   return {
-    keyDigest: key === undefined ? undefined : digestOf(key),
+    keyDigest: key === undefined ? undefined : hashKey(key),
     identity: clients.peerOf(req.socket).identity,
   }
 }
 
-export function digestOf(key: string): string {
+export function hashKey(key: string): string {
   return createHash('sha256').update(key).digest('base64url')
 }
 

@@ -13,7 +13,7 @@ export const MAX_SCOPES = 100
  * Splits a list, which may span several header lines. Keeps empty items, because an item's position
  * matters.
  */
-export function itemsOf(values: readonly string[]): readonly string[] {
+export function scopeHeaderItems(values: readonly string[]): readonly string[] {
   if (!values.some((value) => value.includes(','))) return values
   return values.join(',').split(',').map(trimBlanks)
 }

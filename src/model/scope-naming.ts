@@ -50,7 +50,7 @@ export interface PatternList {
 }
 
 /** The route's digest in the configuration in use. Undefined if there is no such route. */
-export function digestOf({ names, declared }: Naming, route: string): string | undefined {
+export function routeDigest({ names, declared }: Naming, route: string): string | undefined {
   return declared?.[route]?.digest ?? names[route]
 }
 
@@ -67,7 +67,7 @@ export function extendsRoute(longer: Naming, shorter: Naming, route: string): bo
 /** Whether `now` only adds routes and patterns to `before`, and renames no scope. */
 export function onlyAdds(now: Naming, before: Naming): boolean {
   return Object.keys(before.names).every((route) => {
-    if (digestOf(now, route) === digestOf(before, route)) return true
+    if (routeDigest(now, route) === routeDigest(before, route)) return true
     const isSafe = ({ patterns }: PatternList, list: number) =>
       patterns.length >= (now.declared?.[route]?.lists[list]?.safeFrom ?? 0)
     return extendsRoute(now, before, route) && (before.declared?.[route]?.lists ?? []).every(isSafe)
@@ -117,7 +117,7 @@ export function enforcesNothing(naming: Naming): boolean {
 
 /** A text that changes whenever the route's requests or modes change. */
 export function versionOf(naming: Naming, route: string): string {
-  return JSON.stringify([digestOf(naming, route), naming.unfenced?.[route]])
+  return JSON.stringify([routeDigest(naming, route), naming.unfenced?.[route]])
 }
 
 /**
@@ -128,7 +128,7 @@ export function versionOf(naming: Naming, route: string): string {
 export function keptRoutes(now: Naming, before: Naming): ReadonlySet<string> {
   const routes = Object.keys(before.names).filter((route) => !mayBypass(before, now, route))
   if (onlyAdds(now, before)) return new Set(routes)
-  return new Set(routes.filter((route) => digestOf(now, route) === digestOf(before, route)))
+  return new Set(routes.filter((route) => routeDigest(now, route) === routeDigest(before, route)))
 }
 
 /**

@@ -10,7 +10,7 @@ import { codeOf } from '../base/errors.ts'
 import { readRegularFile } from '../base/regular-file.ts'
 import { describePath, readFailure } from '../base/secrets.ts'
 import type { Config } from '../config/config.ts'
-import { digestOf, type ClientKeys } from '../http/permissions.ts'
+import { hashKey, type ClientKeys } from '../http/permissions.ts'
 import { StartError } from './errors.ts'
 
 export const MAX_KEY_LENGTH = 4096
@@ -76,7 +76,7 @@ function parseKeys(text: string): KeyFile {
         error: `has no valid key in line ${i + 1}: write one key a line, of up to ${MAX_KEY_LENGTH} ASCII characters without spaces`,
       }
     }
-    digests.push(digestOf(key))
+    digests.push(hashKey(key))
   }
   return { digests }
 }

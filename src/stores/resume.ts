@@ -7,7 +7,7 @@ import { delay } from '../base/clock.ts'
 import { formatDuration } from '../base/duration.ts'
 import { highest, splitToken, type Token } from '../model/token.ts'
 import { REPEAT_COMMAND, REPEAT_RESUME, STOP_REPLICAS } from '../model/stop-advice.ts'
-import { addressOf, isMarker, maxSilenceMsOf, sessionTtlMsOf } from '../core/store/metadata.ts'
+import { sessionAddress, isMarker, maxSilenceMsOf, sessionTtlMsOf } from '../core/store/metadata.ts'
 import { activeSince } from '../core/store/sessions.ts'
 import {
   StoreError,
@@ -127,7 +127,7 @@ async function refuseIfInUse(
     // A replica has just noticed the loss.
     if (now.isHalted) return
     const names = activeSince(sessions, now.sessions).map(
-      ({ session, about }) => addressOf(about) ?? `the session ${session}`,
+      ({ session, about }) => sessionAddress(about) ?? `the session ${session}`,
     )
     if (names.length === 0) continue
     throw new StoreError({

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import {
   PEER_REQUEST_HEADER,
   PEER_REQUEST_PATH,
-  digestOf,
+  hashBody,
   newId,
   signedValues,
 } from '../../src/admin/peers/endpoint.ts'
@@ -143,7 +143,7 @@ describe('a peer request', () => {
       purpose = 'question' as const,
       operation = 'override',
     } = {}) => {
-      const digest = digestOf(body)
+      const digest = hashBody(body)
       const words = signedValues(`${PEER_REQUEST_PATH}${operation}`, id, to, digest)
       return `${id}~${digest}~${await seals.prove(words, purpose)}`
     }

@@ -5,7 +5,7 @@ import { describe, test, type TestContext } from 'node:test'
 import type { ScopeList } from '../../src/explain/views.ts'
 import { joinToken } from '../../src/model/token.ts'
 import { checkWarnings } from '../../src/cli/output/check.ts'
-import { digestOf, Permissions } from '../../src/http/permissions.ts'
+import { hashKey, Permissions } from '../../src/http/permissions.ts'
 import { getJson, refused, requestSocket } from '../support/admin/ask.ts'
 import { acquire, isProblem, release, renew, type Leased } from '../support/lease/asks.ts'
 import { startPair } from '../support/lease/pair.ts'
@@ -69,7 +69,7 @@ describe('writes', () => {
       {},
       withKey(''),
       withKey(`${KEY}x`),
-      withKey(digestOf(KEY)),
+      withKey(hashKey(KEY)),
       withKey([KEY, 'x']),
       { ...withKey(KEY), path: '/jobs/170' },
     ]

@@ -7,7 +7,7 @@ import { describe, test, type TestContext } from 'node:test'
 import { Conditions } from '../../src/model/conditions.ts'
 import { createLog } from '../../src/base/log.ts'
 import type { Config } from '../../src/config/config.ts'
-import { digestOf, type ClientKeys } from '../../src/http/permissions.ts'
+import { hashKey, type ClientKeys } from '../../src/http/permissions.ts'
 import {
   keyFileWarnings,
   MAX_KEY_LENGTH,
@@ -28,7 +28,7 @@ async function clientsWith(t: TestContext, ...contents: string[]) {
   return { files, config: config as Config }
 }
 
-const digestsOf = (...files: string[][]) => files.map((keys) => keys.map((key) => digestOf(key)))
+const digestsOf = (...files: string[][]) => files.map((keys) => keys.map((key) => hashKey(key)))
 
 describe('a key file', () => {
   test('has one key a line, with comments and any line ending, or none', async (t) => {

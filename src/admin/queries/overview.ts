@@ -25,7 +25,7 @@ import { classifyStale, isUndoneBy } from '../../explain/findings/wrong-marks.ts
 import type { Trouble } from '../../evidence/trouble.ts'
 import type { AdminContext } from '../dependencies.ts'
 import { askAll } from '../peers/client.ts'
-import { problemOf, reportFailure, reportStore } from '../probes.ts'
+import { troubleOf, reportFailure, reportStore } from '../probes.ts'
 import { MOST_BUSY, type Overview, type ScopeView } from '../../explain/views.ts'
 import { historyOf, withHolders } from './compose.ts'
 import { completed, describeLaunch, type Invocation } from './launch.ts'
@@ -64,7 +64,7 @@ export async function overviewOf(context: AdminContext): Promise<Overview> {
   const forwarded = classifyStale(lately.stale, lately.resets, suspects, now)
 
   const [config, routes] = [context.config(), context.routes()]
-  const trouble = problemOf(context)
+  const trouble = troubleOf(context)
   const settings = settingsOf(config)
   const reports = reported.replies.map(({ replica, response }) =>
     replica === undefined

@@ -9,7 +9,7 @@ import type { Explanation, Step } from '../../base/explanation.ts'
 import { generationSteps } from '../../model/no-store-advice.ts'
 import { quoted } from '../../base/shell.ts'
 import { STOP_PROXY, THEN_ITS_STEPS } from '../../model/stop-advice.ts'
-import { findUnexpanded, refusalOf } from '../../config/unexpanded.ts'
+import { findUnexpanded, explainUnexpanded } from '../../config/unexpanded.ts'
 import { CommandError } from '../admin-client.ts'
 
 export const TO_OUTPUT = 'fencing-proxy backup - > FILE'
@@ -37,7 +37,7 @@ export async function saveBackup(
   if (!force && (await isPresent(file))) throw new CommandError(exists(file))
   const syntax = findUnexpanded((await isPresent(dirname(file))) ? basename(file) : file)
   if (syntax !== undefined && !(await isPresent(file))) {
-    throw new CommandError(`${file} ${refusalOf(syntax)}`, true)
+    throw new CommandError(`${file} ${explainUnexpanded(syntax)}`, true)
   }
   const partial = `${file}.${process.pid}.partial`
   let handle: FileHandle | undefined

@@ -6,7 +6,7 @@ import { CHECK_COMMAND, DEFAULT_PREFIX } from '../../tools/kubernetes/inject/set
 import type { RunningWebhook } from '../../tools/kubernetes/webhook.ts'
 import type { Log } from '../../base/log.ts'
 
-export interface Host {
+export interface InjectHost {
   /** This program's version, which is also the tag of the default sidecar image. */
   readonly version: string
   /** Lets a signal end the process. */
@@ -33,7 +33,7 @@ const FILE = 'YAML or JSON, or a directory of such files; - is standard input; m
 const RECURSIVE = 'also read the subdirectories of a directory'
 const collect = (file: string, files: readonly string[] = []) => [...files, file]
 
-export function addInjectCommand(program: Command, host: Host): void {
+export function addInjectCommand(program: Command, host: InjectHost): void {
   const image = `fencing-proxy:${host.version}`
   // `inject`, `check` and `serve` have flags of the same names. With positional options, a flag
   // belongs to the command that it follows. commander requires this setting at every level.
@@ -118,7 +118,7 @@ function passOptionsOn(inject: Command, subcommand: Command): void {
 async function runOnFiles(
   command: 'runInject' | 'runInjectCheck',
   flags: FileFlags,
-  host: Host,
+  host: InjectHost,
 ): Promise<void> {
   host.exitOnSignal()
   const { readInputs } = await import('./inject-input.ts')

@@ -18,7 +18,7 @@ interface Host {
   fail(kind: 'failed', message: string | Explanation): void
 }
 
-export async function runInit(
+export async function runStoreInit(
   host: Host,
   config: Config,
   dataFlag: string | undefined,

@@ -6,7 +6,7 @@ import { StoreError } from '../store/store.ts'
 import type { LeaseApiEvents } from './events.ts'
 import type { AcquireBody } from './schemas.ts'
 
-export function refuse(
+export function sendLeaseProblem(
   { id }: FastifyRequest,
   reply: FastifyReply,
   problem: Problem,
@@ -26,25 +26,28 @@ export function refuseForbidden(
   { scope, detail }: Pick<ResponseDetails, 'scope' | 'detail'>,
 ) {
   events.forbidden(request, scope, detail)
-  return refuse(request, reply, 'forbidden', { scope, detail })
+  return sendLeaseProblem(request, reply, 'forbidden', { scope, detail })
 }
 
 /** Maps an error to a problem response. */
-export function fail(
+export function sendLeaseError(
   request: FastifyRequest,
   reply: FastifyReply,
   error: FastifyError,
   events: LeaseApiEvents,
 ) {
-  if (error instanceof StoreError) return refuse(request, reply, 'lease-unavailable')
+  if (error instanceof StoreError) return sendLeaseProblem(request, reply, 'lease-unavailable')
   const { statusCode: status = 500 } = error
   if (status >= 400 && status < 500) {
     // Fastify itself refuses a malformed media type, and gives no advice.
     const detail = `${status === 415 ? SEND_JSON : error.message}.`
-    return refuse(request, reply, 'lease-request', { status, detail })
+    return sendLeaseProblem(request, reply, 'lease-request', { status, detail })
   }
   events.failed(error)
-  return refuse(request, reply, 'lease-unavailable', { status: 500, detail: 'See the log.' })
+  return sendLeaseProblem(request, reply, 'lease-unavailable', {
+    status: 500,
+    detail: 'See the log.',
+  })
 }
 
 /** If the body does not arrive in time, tells the client and closes the connection. */
@@ -58,7 +61,7 @@ export function refuseLate(
     // The body has arrived, even if it is still unread. So the disk is slow, not the client.
     if (raw.complete) return
     reply.header('Connection', 'close')
-    void refuse(request, reply, 'client-timeout')
+    void sendLeaseProblem(request, reply, 'client-timeout')
   }, clientTimeoutMs)
   for (const end of ['end', 'close']) raw.once(end, () => clearTimeout(late))
 }

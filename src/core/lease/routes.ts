@@ -9,8 +9,8 @@ import type { LeaseEndpointDependencies, LeaseEndpointSettings } from './depende
 import { atLeader } from './leader.ts'
 import { acquire, lookUp, release, renew, type ByLease, type ByScope } from './operations.ts'
 import { RELAYED } from './relay.ts'
-import { fail, refuse, refuseForbidden, refuseLate } from './responses.ts'
-import { ACQUIRE, LOOK_UP, RELEASE, RENEW, scopeOf, type AcquireBody } from './schemas.ts'
+import { sendLeaseError, sendLeaseProblem, refuseForbidden, refuseLate } from './responses.ts'
+import { ACQUIRE, LOOK_UP, RELEASE, RENEW, requestedScope, type AcquireBody } from './schemas.ts'
 import { quoteDurations } from './terms.ts'
 import { WaitingClients } from './waiting-clients.ts'
 
@@ -44,13 +44,15 @@ export async function createLeaseRoutes(
     // Reject invalid input instead of correcting it silently.
     ajv: { customOptions: { removeAdditional: false, coerceTypes: false, useDefaults: false } },
     schemaErrorFormatter: schemaError,
-    frameworkErrors: (error, request, reply) => void fail(request, reply, error, events),
+    frameworkErrors: (error, request, reply) => void sendLeaseError(request, reply, error, events),
   })
-  app.setErrorHandler<FastifyError>((error, request, reply) => fail(request, reply, error, events))
+  app.setErrorHandler<FastifyError>((error, request, reply) =>
+    sendLeaseError(request, reply, error, events),
+  )
   app.setNotFoundHandler((request, reply) =>
     isPreflight(request.raw)
       ? refuseForbidden(events, request, reply, { detail: UNLISTED_ORIGIN })
-      : refuse(request, reply, 'lease-request', {
+      : sendLeaseProblem(request, reply, 'lease-request', {
           status: 404,
           detail: `The lease service has POST and GET ${prefix}/leases, POST ${prefix}/leases/{lease}/renew and DELETE ${prefix}/leases/{lease}.`,
         }),
@@ -127,7 +129,7 @@ async function denialOf(
   { permissions }: LeaseEndpointSettings,
   request: FastifyRequest,
 ): Promise<Denial | undefined> {
-  const scope = scopeOf(request)
+  const scope = requestedScope(request)
   if (permissions === undefined || scope === undefined) return undefined
   // The certificate on a relayed request belongs to a replica, so it must not authorize the client.
   const credentials =

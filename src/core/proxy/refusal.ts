@@ -17,7 +17,7 @@ import {
 } from '../../http/problems.ts'
 import {
   failureOf,
-  type Explanation,
+  type RefusalDetails,
   type ForwardedWrite,
   type RefusedWrite,
   type WriteEvent,
@@ -25,7 +25,7 @@ import {
 import { explainOversized } from './buffering.ts'
 import type { Request } from './request.ts'
 
-export interface RefusalReport extends Explanation {
+export interface RefusalReport extends RefusalDetails {
   readonly result: Refusal
   /** The parts of the write that caused the refusal. A write has one part for each scope. */
   readonly causes: readonly WriteInfo[]
@@ -58,7 +58,7 @@ export function refusalOf(request: Request, event: WriteEvent): RefusalReport | 
 export function describeRefusal(
   write: WriteInfo,
   result: Refusal,
-  explanation: Explanation | undefined,
+  explanation: RefusalDetails | undefined,
   cause?: RefusedWrite['cause'],
 ): RefusalReport {
   const causes = causesOf(write, result)
@@ -76,7 +76,7 @@ export function describeRefusal(
 }
 
 /** Explains why a wait at the barrier has timed out. A request has one blockage for each scope. */
-export function explainBlockage(blockages: readonly (Blockage | undefined)[]): Explanation {
+export function explainBlockage(blockages: readonly (Blockage | undefined)[]): RefusalDetails {
   const fact = describeBlockage(longestBlockage(blockages))
   return { detail: `${fact} Nothing was forwarded. Try again.` }
 }

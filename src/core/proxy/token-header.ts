@@ -2,7 +2,7 @@ import { formatToken, parseToken } from '../../model/token.ts'
 import type { Config } from '../../config/config.ts'
 import { parsePresented, type PresentedToken } from '../fence/seal.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
-import { decodeScope, itemsOf, MAX_SCOPES, TOKEN_SCOPE } from '../../http/scope-header.ts'
+import { decodeScope, scopeHeaderItems, MAX_SCOPES, TOKEN_SCOPE } from '../../http/scope-header.ts'
 
 /** A token with the scope that the client named for it. */
 export interface Pair extends PresentedToken {
@@ -51,11 +51,16 @@ export function tokenHeaderOf(config: Config): TokenHeader {
     readPairs(headers) {
       const scopes = headers.all(TOKEN_SCOPE)
       if (scopes.length === 0 || lowerCaseName === TOKEN_SCOPE) return undefined
-      return pairUp(itemsOf(scopes), itemsOf(headers.all(lowerCaseName)), name, parse)
+      return pairUp(
+        scopeHeaderItems(scopes),
+        scopeHeaderItems(headers.all(lowerCaseName)),
+        name,
+        parse,
+      )
     },
     withoutSeals(headers) {
       const numbers: string[] = []
-      for (const item of itemsOf(headers.all(lowerCaseName))) {
+      for (const item of scopeHeaderItems(headers.all(lowerCaseName))) {
         const presented = parse(item)
         if (presented === undefined) return undefined
         numbers.push(formatToken(presented.token))

@@ -2,7 +2,7 @@
  * Warns of routes that share scopes, but disagree on which spellings of a value are equal. Pure.
  */
 import { asPath } from '../../config/declare.ts'
-import { scopeOf } from '../../config/routes.ts'
+import { scopeTemplateOf } from '../../config/routes.ts'
 import { dropsDot, dropsSomeDot } from '../../core/routing/final-dots.ts'
 import {
   extractValues,
@@ -33,7 +33,7 @@ function sourcesOf(route: CompiledRoute, position: number): Source[] {
   const { config } = route
   const label = (text = '') => `the scope ${text} of routes[${position}]`
   const declared = (config.declare ?? []).map((pattern) => {
-    const scope = scopeOf({ path: pattern })
+    const scope = scopeTemplateOf({ path: pattern })
     const asRoute = compileRoute({ ...config, path: asPath(pattern), scope, declare: undefined })
     return { route: asRoute, label: label(pattern), isDeclared: true }
   })

@@ -1,6 +1,6 @@
 /** Suggests routes that give each id a scope of its own. */
 import { valuesOf } from '../../config/pattern.ts'
-import { scopeOf } from '../../config/routes.ts'
+import { scopeTemplateOf } from '../../config/routes.ts'
 import { likeRoute, type Head, type Summary } from './configured.ts'
 import type { DraftSettings } from './draft.ts'
 import { isPlain, splitPath, type UnroutedWrite } from './writes.ts'
@@ -75,7 +75,7 @@ function routeCollection(
   if (heads.overlapping([...prefix, undefined], true).length > 0) return undefined
   const path = below([...prefix, `{id:${typeOf(segments[at] ?? '')}}`])
   const name = prefix.at(-1)?.toLowerCase() ?? ''
-  if (!scopes.has(name)) scopes.set(name, scopeOf({ path }))
+  if (!scopes.has(name)) scopes.set(name, scopeTemplateOf({ path }))
   return { path, scope: scopes.get(name), allow }
 }
 

@@ -5,7 +5,7 @@ import { memoize } from '../../base/memoize.ts'
 import { unicodeEscaped } from '../../base/text.ts'
 import type { Route } from '../../config/config.ts'
 import { flowYaml } from '../../config/flow-yaml.ts'
-import { hasOwnScope, routes as routesSchema, scopeOf } from '../../config/routes.ts'
+import { hasOwnScope, routes as routesSchema, scopeTemplateOf } from '../../config/routes.ts'
 import { ONCE } from '../../config/values.ts'
 import { Routes, type Resolution } from '../../core/routing/route.ts'
 import type { Suggestion } from '../findings/finding.ts'
@@ -30,7 +30,7 @@ const DEFAULT =
 /** Formats a route as a suggestion, without the settings that have their default value. */
 export function draft(kind: Suggestion['kind'], settings: DraftSettings): Suggestion {
   const { path, scope, declare } = settings
-  const isImplied = declare === undefined && scope === scopeOf({ path })
+  const isImplied = declare === undefined && scope === scopeTemplateOf({ path })
   const entries = Object.entries({ ...settings, scope: isImplied ? undefined : scope })
     .filter(([, value]) => value !== undefined)
     .map(([key, value]) => `${key}: ${flowYaml(value, quote)}`)
@@ -58,7 +58,9 @@ export type Router = (write: UnroutedWrite) => Resolution
 /** Loads a list of routes as the configuration would. If one is invalid, all are left out. */
 export function createRouter(yaml: string, earlier: readonly Route[]): Router {
   const parsed = routesSchema.safeParse(parse(yaml), ONCE).data ?? []
-  const added = parsed.map((one) => (hasOwnScope(one) ? { ...one, scope: scopeOf(one) } : one))
+  const added = parsed.map((one) =>
+    hasOwnScope(one) ? { ...one, scope: scopeTemplateOf(one) } : one,
+  )
   const routes = new Routes({ routes: [...earlier, ...added], tokenHeader: '' })
   // Cached, because resolving a long path with unusual characters can take a millisecond.
   const resolve = memoize(MAX_CACHED_WRITES, (line) => {

@@ -1,5 +1,5 @@
 import { readAccess, type EtcdSettings } from './access.ts'
-import { explain } from './errors.ts'
+import { toStoreError } from './errors.ts'
 import { Link } from './link.ts'
 import { StoreError } from '../../core/store/store.ts'
 
@@ -57,5 +57,7 @@ export async function dial(
     for (const link of links) if (link !== winner) link.close()
   }
   if (winner !== undefined) return winner
-  throw errors.size > 0 ? explain([...errors.values()].at(-1)) : new StoreError(CONNECT_TIMEOUT)
+  throw errors.size > 0
+    ? toStoreError([...errors.values()].at(-1))
+    : new StoreError(CONNECT_TIMEOUT)
 }

@@ -25,7 +25,7 @@ const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
 ]
 
 /** Turns any failure of a connection or a request into a `StoreError`. */
-export function explain(error: unknown): StoreError {
+export function toStoreError(error: unknown): StoreError {
   if (error instanceof StoreError) return error
   const { code, rawMessage } = ConnectError.from(error)
   if (LOGIN_NEEDED.test(rawMessage)) {

@@ -39,7 +39,7 @@ export interface RaiseStep {
 }
 
 /** The changes of a commit, in their order. */
-export function stepsOf(commit: Commit): Step[] {
+export function commitSteps(commit: Commit): Step[] {
   const {
     session,
     number,

@@ -31,16 +31,16 @@ const REMEDIES: Readonly<Record<string, string>> = {
 }
 
 /** Returns the error's message, followed by a remedy if one is known. */
-export function explain(error: unknown): string {
+export function explainPostgresError(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   // Node.js tries all addresses of a name. If all fail, the AggregateError has no message of its
   // own.
-  if (error instanceof AggregateError) return error.errors.map(explain).join(', ')
+  if (error instanceof AggregateError) return error.errors.map(explainPostgresError).join(', ')
   const remedy = error instanceof pg.DatabaseError ? REMEDIES[error.code ?? ''] : undefined
   return remedy === undefined ? error.message : `${error.message}. ${remedy}`
 }
 
 export function toStoreError(error: unknown): StoreError {
   if (error instanceof StoreError) return error
-  return new StoreError(`PostgreSQL: ${explain(error)}`, { cause: error })
+  return new StoreError(`PostgreSQL: ${explainPostgresError(error)}`, { cause: error })
 }

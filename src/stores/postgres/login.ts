@@ -9,7 +9,7 @@ import tls from 'node:tls'
 import pg from 'pg'
 import { codeOf } from '../../base/errors.ts'
 import { authenticationCheck, findPassword } from './auth.ts'
-import { ConnectError, explain, TlsError } from './errors.ts'
+import { ConnectError, explainPostgresError, TlsError } from './errors.ts'
 import { formatServers, isUnixSocket, type Endpoint } from './settings.ts'
 import { readTlsOptions } from './tls.ts'
 import { StoreError } from '../../core/store/store.ts'
@@ -87,7 +87,7 @@ function explainLogin({ user, database }: Endpoint, error: unknown): string {
   if (error instanceof pg.DatabaseError && /[:=]/.test(user + database)) {
     return `the server's error (SQLSTATE ${error.code}) is not shown, because the user or database name contains : or =, and so perhaps a password. Check the URL, PGUSER and PGDATABASE`
   }
-  return explain(error)
+  return explainPostgresError(error)
 }
 
 /**
@@ -130,7 +130,9 @@ async function loginOver(
       onProgress?.()
       socket = tls.connect({ ...options, socket }).on('error', () => undefined)
       await once(socket, 'secureConnect', { signal }).catch((error: unknown) => {
-        throw new TlsError(`TLS (sslmode=${endpoint.parameters.sslmode}): ${explain(error)}`)
+        throw new TlsError(
+          `TLS (sslmode=${endpoint.parameters.sslmode}): ${explainPostgresError(error)}`,
+        )
       })
     }
     onProgress?.()
@@ -215,7 +217,7 @@ function catchParserErrors(socket: net.Socket): void {
     try {
       for (const listener of listeners) listener(chunk)
     } catch (error) {
-      const reason = explain(error).replace(
+      const reason = explainPostgresError(error).replace(
         /^Unknown authentication.*/,
         'the server asks for an unsupported authentication method, such as GSSAPI',
       )

@@ -6,7 +6,7 @@
  */
 import { unique } from '../../base/lists.ts'
 import { findBypasses, withChanges } from './audit/bypasses.ts'
-import type { Finding } from './audit/finding.ts'
+import type { AuditFinding } from './audit/finding.ts'
 import {
   Cluster,
   isFenced,
@@ -38,7 +38,7 @@ import type { Path } from './model/jsonpatch.ts'
 import { isTcp, type Pod } from './model/pod.ts'
 import { replaceAt } from './model/values.ts'
 import { configMapsIn } from './text/config-maps.ts'
-import { readObjects, type Input, type Place } from './text/objects.ts'
+import { readObjects, type Input, type InputPosition } from './text/objects.ts'
 import { writeObjects, type Edit } from './text/write.ts'
 
 export type Result =
@@ -56,11 +56,11 @@ export function injectManifests(inputs: readonly Input[], settings: Injector): R
   const injector = { ...settings, replacesMirrors: true }
   const report = emptyReport()
   const cluster = new Cluster(configMapsIn(inputs))
-  const edits = new Map<Place, Edit>()
-  const nameless = new Map<Place, Nameless>()
+  const edits = new Map<InputPosition, Edit>()
+  const nameless = new Map<InputPosition, Nameless>()
   const injectAgain: Edit = (object) => injectObject(object, injector, emptyReport())
 
-  const visit = (object: Manifest, place: Place) => {
+  const visit = (object: Manifest, place: InputPosition) => {
     const injected = injectObject(object, injector, report, (found) => nameless.set(place, found))
     if (injected !== object) edits.set(place, injectAgain)
     return nameless.has(place) ? undefined : cluster.add(injected, place)
@@ -97,13 +97,16 @@ export function injectManifests(inputs: readonly Input[], settings: Injector): R
  * The findings in the output that `inject` reports. It leaves out those that an object outside the
  * input may resolve, such as an open port, and those that `fixObjects` has reported.
  */
-function auditOutput(cluster: Cluster, fixes: ReadonlyMap<Place, Change[]>): Finding[] {
+function auditOutput(
+  cluster: Cluster,
+  fixes: ReadonlyMap<InputPosition, Change[]>,
+): AuditFinding[] {
   const fix = <T extends Service | NetworkPolicy>(one: T) =>
     applyChanges(one, fixes.get(one.place) ?? [])
   const { subjects, slices, scalers, borrowers } = cluster
   const [services, policies] = [cluster.services.map(fix), cluster.policies.map(fix)]
   const found = findBypasses({ subjects, services, policies, slices, scalers, borrowers })
-  const isReported = ({ way, object, isCertain }: Finding) =>
+  const isReported = ({ way, object, isCertain }: AuditFinding) =>
     isCertain === true ||
     way === 'second-port' ||
     way === 'host-port' ||
@@ -111,7 +114,7 @@ function auditOutput(cluster: Cluster, fixes: ReadonlyMap<Place, Change[]>): Fin
   return [...cluster.findings, ...found.filter(isReported)]
 }
 
-function formatFinding({ object, message }: Finding): string {
+function formatFinding({ object, message }: AuditFinding): string {
   return `${object}: ${message}`
 }
 
@@ -143,14 +146,14 @@ type Nameless = NonNullable<Denied['nameless']> & {
  * the Service use that name.
  */
 function namePorts(
-  nameless: ReadonlyMap<Place, Nameless>,
+  nameless: ReadonlyMap<InputPosition, Nameless>,
   services: Service[],
   report: Report,
-): Map<Place, Change[]> {
+): Map<InputPosition, Change[]> {
   const pods = new Cluster()
   for (const [place, { object }] of nameless) pods.add(object, place)
   const relations = relate({ subjects: pods.subjects, services, policies: [] })
-  const changes = new Map<Place, Change[]>()
+  const changes = new Map<InputPosition, Change[]>()
   for (const service of services) {
     // Clients of a headless Service connect to the Pods themselves.
     if (service.spec.clusterIP === 'None') continue
@@ -241,9 +244,9 @@ function displacesPullSecrets(before: Pod, after: Pod): boolean {
 }
 
 /** Fixes the Services and NetworkPolicies that the fences in the same file have broken. */
-function fixObjects(cluster: Cluster, report: Report): Map<Place, Change[]> {
+function fixObjects(cluster: Cluster, report: Report): Map<InputPosition, Change[]> {
   const relations = relate(cluster)
-  const changes = new Map<Place, Change[]>()
+  const changes = new Map<InputPosition, Change[]>()
   const policies = cluster.policies.map((one) =>
     withChanges(one, ownIngressChanges(one, relations)),
   )

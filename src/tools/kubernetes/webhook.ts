@@ -11,7 +11,7 @@ import { CertificateError, expiryOf, readPem, watchPem } from '../../http/net/ce
 import { Conditions } from '../../model/conditions.ts'
 import type { Log } from '../../base/log.ts'
 import { addressOf, bindable } from '../../http/net/sockets.ts'
-import { decide, refusalOf } from './inject/patch.ts'
+import { decide, denialOf } from './inject/patch.ts'
 import { fits, errorIn, readPod } from './model/pod.ts'
 import { routeWarnings } from './inject/route-warnings.ts'
 import type { Injector } from './inject/settings.ts'
@@ -217,7 +217,7 @@ function mutate(request: AdmissionRequest, injector: Injector): AdmissionResult 
     case 'denied':
       return refused(403, decision.reason)
     case 'injected': {
-      const refusal = refusalOf(decision)
+      const refusal = denialOf(decision)
       if (refusal !== undefined) return refused(403, refusal.reason)
       const settings = readSidecarSettings(decision.pod)
       const warnings = [

@@ -10,7 +10,7 @@ import type { CompiledRoute } from '../../core/routing/scope.ts'
 import { fold, spanIn, valueIn } from '../../core/routing/shape.ts'
 import { isLiteral, routeTypeOf, type Operation, type Variable } from './operation.ts'
 import {
-  keyOf,
+  keyVariables,
   patternOf,
   prefixOf,
   resourcesOf,
@@ -21,7 +21,7 @@ import {
 import { samplePath } from './variants.ts'
 import { familyOf, isIdName, isPlural, nounsOf, subjectOf, wordsOf } from './words.ts'
 
-export interface Doubt {
+export interface DraftDoubt {
   /** What the user has to decide. Doubts of one kind have the same question. */
   readonly question: string
   readonly fact: string
@@ -47,7 +47,7 @@ const SEVERAL_PATHS =
 const SEVERAL_IDS =
   'If a resource has several ids or spellings, such as 17, 017 and a name, a stale owner can pass. Accept only one, with {name:int}, {name:uuid} or segments.'
 
-export function doubtsOf(described: readonly Operation[], routes: Routes): Doubt[] {
+export function doubtsOf(described: readonly Operation[], routes: Routes): DraftDoubt[] {
   const operations = withSelectors(described)
   const resources = resourcesOf(operations).filter(({ writes }) => writes.length > 0)
   const groups = [
@@ -67,7 +67,7 @@ export function doubtsOf(described: readonly Operation[], routes: Routes): Doubt
  * because scopes below a resource are the user's choice.
  */
 function accessesTo({ writes, id }: Resource): Access[] {
-  const idKind = keyOf({ id })
+  const idKind = keyVariables({ id })
     .map((one) => routeTypeOf(one) ?? (isIdName(one.name) ? 'id' : 'name'))
     .join()
   const all = writes
@@ -230,7 +230,7 @@ function accessesWithoutId(
   })
 }
 
-function splitScopes(accesses: readonly Access[], routes: Routes): Doubt[] {
+function splitScopes(accesses: readonly Access[], routes: Routes): DraftDoubt[] {
   const scoped = accesses.flatMap((access) => {
     const found = scopeOn(access, routes)
     return found === undefined ? [] : { ...found, path: pathOf(access) }
@@ -248,7 +248,7 @@ function splitScopes(accesses: readonly Access[], routes: Routes): Doubt[] {
   return [{ question: SEVERAL_PATHS, fact, route: first.route.label }]
 }
 
-function looseIds(resource: Resource, routes: Routes): Doubt[] {
+function looseIds(resource: Resource, routes: Routes): DraftDoubt[] {
   return resource.id.flatMap((variable, i) => {
     const type = routeTypeOf(variable)
     const doubt =

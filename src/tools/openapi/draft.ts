@@ -7,7 +7,7 @@ import { parsePath } from '../../config/pattern.ts'
 import { readPath } from '../../http/target.ts'
 import { Routes } from '../../core/routing/route.ts'
 import { doubtsOf } from './doubts.ts'
-import { indexCollections, membersOf, nearest } from './nearest.ts'
+import { indexCollections, membersOf, nearestResources } from './nearest.ts'
 import {
   fullPath,
   isLiteral,
@@ -236,7 +236,10 @@ function literalRoutes(writes: readonly Operation[], resources: readonly Resourc
       return { ...route, declare: declared(members), notes: [...notes, ...deletes] }
     }
     // POST /user/repos creates a /repos/{repo}, and PATCH /user changes a /users/{user}.
-    const near = nearest(canonical, byNoun.get(subjectOf(canonical.at(-1) ?? '')) ?? ofWritten)
+    const near = nearestResources(
+      canonical,
+      byNoun.get(subjectOf(canonical.at(-1) ?? '')) ?? ofWritten,
+    )
     // The calls of a family may write one resource, so they all declare, or they all have one
     // scope.
     const family = families.get(familyOf(first)) as Family

@@ -42,7 +42,7 @@ export function membersOf(path: readonly string[], root: Collections): Resource[
 }
 
 /** The resources that share the most leading segments with `path`. */
-export function nearest(path: readonly string[], root: Collections): Resource[] {
+export function nearestResources(path: readonly string[], root: Collections): Resource[] {
   const nodes = levelsAlong(path, root).at(-1) ?? []
   return nodes.reduce<Resource[]>((found, { all }) => found.concat(all), [])
 }

@@ -106,7 +106,7 @@ export function resourcesOf(operations: readonly Operation[]): Resource[] {
     return { ...one, path, noun, kind }
   })
   const typesOf = (one: Collection) =>
-    keyOf(one)
+    keyVariables(one)
       .map((variable) => `/${routeTypeOf(variable) ?? ''}`)
       .join('')
   // The simplest spelling of the path becomes the scope.
@@ -121,14 +121,17 @@ export function resourcesOf(operations: readonly Operation[]): Resource[] {
     for (const one of group)
       scopes.set(one, [
         ...path.filter((text) => text !== SELECTOR),
-        ...keyOf(main).map((variable, i) => ({ ...variable, name: keyOf(one)[i]?.name ?? '' })),
+        ...keyVariables(main).map((variable, i) => ({
+          ...variable,
+          name: keyVariables(one)[i]?.name ?? '',
+        })),
       ])
   }
   return named.map((one) => ({ ...one, scope: scopes.get(one) ?? [] }))
 }
 
 /** The parameters that tell resources apart: only `{id}`, in `/jobs/{action}/{id}`. */
-export function keyOf({ id }: Pick<Resource, 'id'>): Variable[] {
+export function keyVariables({ id }: Pick<Resource, 'id'>): Variable[] {
   return id.filter((variable) => variable.isAction !== true)
 }
 
@@ -170,7 +173,7 @@ export function idOf(operation: Operation): Variable[] {
     if (id.length > 0 && !isBare) break
     // Stop at a parameter that selects a part of the resource, as in /jobs/{id}/{field}. A number
     // or UUID is already a complete id, and an enum selects a part.
-    const previous = keyOf({ id }).at(-1)
+    const previous = keyVariables({ id }).at(-1)
     const isPart =
       segment.choices !== undefined ||
       segment.isAction === true ||

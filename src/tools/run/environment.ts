@@ -6,7 +6,7 @@ import type { RunSettings } from './settings.ts'
 import { hostnameOf } from './transport.ts'
 
 /** The command's environment. `local` is the forwarder's URL. */
-export function environmentOf(
+export function commandEnvironment(
   env: NodeJS.ProcessEnv,
   local: URL,
   ownership: Ownership,

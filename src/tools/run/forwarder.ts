@@ -7,7 +7,13 @@ import httpProxy from 'http-proxy'
 import { flushHead } from '../../http/body.ts'
 import { drop } from '../../http/net/drop.ts'
 import { EXIT, RunError } from './exit.ts'
-import { MAX_HEADER_BYTES, copyHead, copyTrailers, refuse, responseHeaders } from './messages.ts'
+import {
+  MAX_HEADER_BYTES,
+  copyHead,
+  copyTrailers,
+  sendProblem,
+  responseHeaders,
+} from './messages.ts'
 import type { Outcomes } from './outcomes.ts'
 import type { Ownership } from './ownership.ts'
 import { probe } from './probe.ts'
@@ -97,7 +103,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     let socket = needsSocket ? await this.#connect(req.socket) : undefined
     if (!this.#isOwner) {
       socket?.destroy()
-      refuse(to, 409, 'This run no longer owns its scope. Stop working on it.')
+      sendProblem(to, 409, 'This run no longer owns its scope. Stop working on it.')
       return
     }
     if (needsSocket && socket === undefined) {
@@ -267,7 +273,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
 
   #fail(to: http.ServerResponse | Duplex, message: string): void {
     this.outage = new RunError(EXIT.unreachable, message)
-    refuse(to, 502, message)
+    sendProblem(to, 502, message)
   }
 
   async #checkResult(req: http.IncomingMessage, response: http.IncomingMessage): Promise<void> {

@@ -9,7 +9,7 @@ import { pause } from '../../client/timers.ts'
 import { RequestHeaders } from '../../http/headers.ts'
 import { EXIT, RunError } from './exit.ts'
 import type { Forwarder } from './forwarder.ts'
-import { MAX_HEADER_BYTES, isAmong, refuse, splitUrl } from './messages.ts'
+import { MAX_HEADER_BYTES, isAmong, sendProblem, splitUrl } from './messages.ts'
 import type { Outcomes } from './outcomes.ts'
 import type { RunSettings } from './settings.ts'
 import { hostnameOf, portOf } from './transport.ts'
@@ -53,10 +53,14 @@ export async function listen(
     const absolute = splitUrl(req.url)
     const refuseAndSay = (status: number, what: string, detail: string) => {
       outcomes.sayOnce(`refused ${status}`, `refused ${what}. ${detail}`)
-      refuse(to, status, detail)
+      sendProblem(to, status, detail)
     }
     if (!admitted.has(req.socket)) {
-      refuse(to, 403, 'This URL serves only the processes of the command that "run" has started.')
+      sendProblem(
+        to,
+        403,
+        'This URL serves only the processes of the command that "run" has started.',
+      )
     } else if (new RequestHeaders(req.rawHeaders).hasInvalidName) {
       // Node before 20.19.2 reads such a name, but throws when it has to write one.
       refuseAndSay(400, 'a request', 'A header name must not be empty or have a space.')

@@ -29,7 +29,7 @@ export function copyHead(
 ): void {
   to.path = req.url ?? '/'
   const headers = endToEnd(req)
-  const ownHost = hostOf(req)
+  const ownHost = requestedHost(req)
   if (to.hasHeader('content-length')) to.removeHeader('content-length')
   for (const [name] of headers) to.removeHeader(name)
   for (const [name, value] of headers) to.appendHeader(name, value)
@@ -62,7 +62,7 @@ export function responseHeaders(
   req: http.IncomingMessage,
   { url, host }: RunSettings,
 ): string[] {
-  const ownHost = hostOf(req)
+  const ownHost = requestedHost(req)
   // An API that knows its public URL links to the proxy, where the command's requests would lack
   // the token.
   const authorities = [host ?? ownHost, url.host]
@@ -84,7 +84,11 @@ export function splitUrl(text = ''): { authority: string; rest: string } | undef
 }
 
 /** Responds with problem details. `to` is a socket after an upgrade or CONNECT. */
-export function refuse(to: http.ServerResponse | Duplex, status: number, detail: string): void {
+export function sendProblem(
+  to: http.ServerResponse | Duplex,
+  status: number,
+  detail: string,
+): void {
   const title = http.STATUS_CODES[status] ?? ''
   const body = `${JSON.stringify({ title, status, detail })}\n`
   const type = 'application/problem+json'
@@ -107,7 +111,7 @@ function endToEnd({ rawHeaders }: http.IncomingMessage, ...dropped: string[]): H
   return headers.sort((a, b) => rank(a) - rank(b))
 }
 
-export function hostOf({ headersDistinct, socket }: http.IncomingMessage): string {
+export function requestedHost({ headersDistinct, socket }: http.IncomingMessage): string {
   return headersDistinct['host']?.[0] ?? `${socket.localAddress ?? ''}:${socket.localPort ?? ''}`
 }
 

@@ -10,7 +10,7 @@
 import { once } from 'node:events'
 import http from 'node:http'
 import https from 'node:https'
-import { hostOf } from './messages.ts'
+import { requestedHost } from './messages.ts'
 import { saysStopping } from './resend.ts'
 import type { RunSettings } from './settings.ts'
 import { createAgent } from './transport.ts'
@@ -32,7 +32,7 @@ export async function probe(
   req: http.IncomingMessage,
   settings: RunSettings,
 ): Promise<ProbeResult> {
-  const { url, host = hostOf(req) } = settings
+  const { url, host = requestedHost(req) } = settings
   const agent = createAgent(settings)
   try {
     const request = (url.protocol === 'http:' ? http : https).request(url, {

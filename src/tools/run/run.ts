@@ -11,7 +11,7 @@ import { asError } from '../../base/errors.ts'
 import { HIDDEN } from '../../base/text.ts'
 import { STOP_SIGNALS, startChild } from './child.ts'
 import { withholdKeys } from './descriptors.ts'
-import { environmentOf } from './environment.ts'
+import { commandEnvironment } from './environment.ts'
 import { EXIT, RunError, exitCodeOf, type ExitStatus } from './exit.ts'
 import { Forwarder } from './forwarder.ts'
 import { listen } from './listener.ts'
@@ -163,7 +163,7 @@ async function supervise(
     await nextTurn()
     interrupted.throwIfAborted()
     const args = replaceUrl(command, local)
-    const env = environmentOf(process.env, local, ownership, settings)
+    const env = commandEnvironment(process.env, local, ownership, settings)
     const failure = firstFailure(settings, ownership, forwarder, cutShort)
     // This must follow `firstFailure`, whose listener misses a loss that has already happened.
     if (ownership.signal.aborted) throw lossOf(ownership)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { PeerClient } from '../../../src/admin/peers/client.ts'
-import { digestOf, PEER_REQUEST_HEADER } from '../../../src/admin/peers/endpoint.ts'
+import { hashBody, PEER_REQUEST_HEADER } from '../../../src/admin/peers/endpoint.ts'
 import { monotonicClock } from '../../../src/base/clock.ts'
 import { Seals } from '../../../src/core/fence/seal.ts'
 import { MemoryStore } from '../../support/stores/memory.ts'
@@ -13,7 +13,7 @@ test('a replica is reached even if connecting to it takes longer than a view wai
   const body = JSON.stringify({ answer: [] })
   const peer = await startUpstream(t, ({ headers, res }) => {
     const [id = ''] = String(headers[PEER_REQUEST_HEADER]).split('~')
-    void seals.prove([id, digestOf(body)], 'answer').then((proof) => {
+    void seals.prove([id, hashBody(body)], 'answer').then((proof) => {
       res.setHeader(PEER_REQUEST_HEADER, proof).end(body)
     })
   })

@@ -6,7 +6,7 @@ import { describe, test, type TestContext } from 'node:test'
 import Database from 'better-sqlite3'
 import { retain } from '../../../src/base/sqlite-objects.ts'
 import { formatToken } from '../../../src/model/token.ts'
-import { addressOf, maxSilenceMsOf } from '../../../src/core/store/metadata.ts'
+import { sessionAddress, maxSilenceMsOf } from '../../../src/core/store/metadata.ts'
 import { prune } from '../../../src/stores/prune.ts'
 import { openFile, type OpenedFile } from '../../../src/stores/sqlite/file.ts'
 import { restore } from '../../../src/stores/sqlite/restore.ts'
@@ -315,7 +315,7 @@ describe('a resume that is killed after any step', () => {
       await assertLockedOut(file)
       assert.notDeepEqual(await file.store.sealingKey(Buffer.from('new')), OLD_KEY)
       const isWait = (about: string) =>
-        addressOf(about) === 'store resume' && maxSilenceMsOf(about) === 7
+        sessionAddress(about) === 'store resume' && maxSilenceMsOf(about) === 7
       return file.earlier.some(isWait) ? 'waiting' : 'done'
     } finally {
       await file.close(true)

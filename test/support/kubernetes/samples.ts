@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict'
 import { readFileSync, readdirSync } from 'node:fs'
 import path from 'node:path'
-import { decide, type Decision, type Injected } from '../../../src/tools/kubernetes/inject/patch.ts'
+import {
+  decide,
+  type PodDecision,
+  type Injected,
+} from '../../../src/tools/kubernetes/inject/patch.ts'
 import {
   findContainer,
   readPod,
@@ -80,7 +84,7 @@ export function inject(pod: Pod, injector: Partial<Injector> = {}): Injected {
 
 /** The reason why the Pod is denied. Asserts that it is one line. */
 export function denial(pod: Pod, injector: Partial<Injector> = {}): string {
-  const decision: Decision = decide(pod, { ...INJECTOR, ...injector })
+  const decision: PodDecision = decide(pod, { ...INJECTOR, ...injector })
   assert.equal(decision.kind, 'denied', JSON.stringify(decision))
   assert.doesNotMatch(decision.reason, /\n/)
   return decision.reason

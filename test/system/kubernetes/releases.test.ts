@@ -5,7 +5,7 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { parse } from 'yaml'
 import { version } from '../../../src/base/version.ts'
-import { decide, refusalOf } from '../../../src/tools/kubernetes/inject/patch.ts'
+import { decide, denialOf } from '../../../src/tools/kubernetes/inject/patch.ts'
 import { containersOf } from '../../../src/tools/kubernetes/model/pod.ts'
 import { startContainer } from '../../deploy/container.ts'
 import { startInjector } from '../../deploy/injector.ts'
@@ -39,7 +39,7 @@ test(
       assert.equal(checked.kind === 'checked' && checked.fenced, 1)
 
       const decision = inject(old)
-      assert.equal(refusalOf(decision), undefined)
+      assert.equal(denialOf(decision), undefined)
       assert.equal(containersOf(decision.pod).length, containersOf(old).length)
       assert.deepEqual(
         containerOf(decision.pod, 'fencing-proxy'),
@@ -63,7 +63,7 @@ test(
   async () => {
     const cli = await releasedCli()
     const refused = Object.entries(RISKY_PODS)
-      .filter(([, { pod }]) => refusalOf(decide(injectWith(cli, pod), INJECTOR)) !== undefined)
+      .filter(([, { pod }]) => denialOf(decide(injectWith(cli, pod), INJECTOR)) !== undefined)
       .map(([risk]) => risk)
     assert.deepEqual(refused, [
       'another container on the store volume',

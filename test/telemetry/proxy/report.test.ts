@@ -21,7 +21,7 @@ import {
   forwarded,
   disconnected,
   refused,
-  type Explanation,
+  type RefusalDetails,
   type WriteEvent,
 } from '../../../src/core/proxy/write-event.ts'
 import { assertSnapshot } from '../../support/snapshot.ts'
@@ -130,7 +130,7 @@ function end({ report, request }: Staged, event: WriteEvent): void {
 const refusedAs = (result: Refusal) => (staged: Staged) =>
   end(staged, refused(ROUTE, { route: ROUTE, scope: '/jobs/1' }, result, { detail: 'Why.' }))
 
-const badToken = (result: Refusal, explanation: Explanation) => (staged: Staged) => {
+const badToken = (result: Refusal, explanation: RefusalDetails) => (staged: Staged) => {
   if (result === 'stale') staged.last.overtakenBy = MARK
   end(staged, refused(ROUTE, staged.last, result, explanation))
 }

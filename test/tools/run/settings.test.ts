@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { headersOf } from '../../../src/client/headers.ts'
-import { environmentOf } from '../../../src/tools/run/environment.ts'
+import { commandEnvironment } from '../../../src/tools/run/environment.ts'
 import { readSettings, type RunFlags } from '../../../src/tools/run/settings.ts'
 
 const FLAGS = {
@@ -52,7 +52,7 @@ async function environment(flags: Partial<RunFlags>, env: NodeJS.ProcessEnv) {
     signal: new AbortController().signal,
     release: () => Promise.resolve(),
   }
-  return environmentOf(env, new URL('http://127.1.2.3:4'), ownership, settings)
+  return commandEnvironment(env, new URL('http://127.1.2.3:4'), ownership, settings)
 }
 
 test('the command gets several scopes as header values, and never the key', async () => {

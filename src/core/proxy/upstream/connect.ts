@@ -1,7 +1,7 @@
 import net, { isIP, type Socket } from 'node:net'
 import { connect as connectTls, createSecureContext } from 'node:tls'
 import type { ForwardSettings } from './exchange.ts'
-import { explain } from './unreachable.ts'
+import { explainUnreachable } from './unreachable.ts'
 
 /** The size of Node's socket reads. */
 const READ_BYTES = 64 * 1024
@@ -72,7 +72,7 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
       }
       stop()
       socket?.destroy()
-      done(explain(error, settings), null)
+      done(explainUnreachable(error, settings), null)
     }
     const succeed = (opened: Socket) => {
       if (isOver) return

@@ -1,7 +1,7 @@
 import { STATUS_CODES, type ServerResponse } from 'node:http'
 import { addedCorsHeaders } from '../../../http/cors.ts'
 import { endToEnd, listItems, namesOf } from '../../../http/headers.ts'
-import { valuesOf, type ResponseHead } from './http1/parser.ts'
+import { headerValues, type ResponseHead } from './http1/parser.ts'
 import type { Outgoing } from './exchange.ts'
 
 /**
@@ -19,7 +19,7 @@ export function passHead(outgoing: Outgoing, head: ResponseHead, bytes = 0): voi
     // Node decodes Content-Disposition as UTF-8 if it comes after Content-Length.
     if (names.includes('content-disposition')) moveLengthToEnd(passed)
   } else if (names.includes('trailer') && canSendChunks(res, status)) {
-    for (const value of valuesOf('trailer', head)) passed.push('Trailer', value)
+    for (const value of headerValues('trailer', head)) passed.push('Trailer', value)
   } else if (bytes > 0) {
     // Without a length, Node would send the body in chunks.
     passed.push('Content-Length', bytes.toString())
@@ -67,7 +67,7 @@ function forwardedHeaders(res: ServerResponse, head: ResponseHead): string[] {
   const { status, headers, names } = head
   const passed = endToEnd(headers, names, status === 204 ? isOursOrLength : isProxyHeader)
   passed.push(...addedCorsHeaders(res, names))
-  const protocols = status === 426 ? valuesOf('upgrade', head) : []
+  const protocols = status === 426 ? headerValues('upgrade', head) : []
   if (protocols.length > 0) {
     // A 426 must list the protocols in Upgrade (RFC 9110, 15.5.22), and Connection must list that
     // header.
@@ -101,7 +101,7 @@ export function readGrpcStatuses(
 ): number[] | undefined {
   if (trailers === undefined && !head.names.includes('grpc-status')) return undefined
   const headers = head.headers.concat(trailers ?? [])
-  return listItems(valuesOf('grpc-status', { headers, names: namesOf(headers) })).map(Number)
+  return listItems(headerValues('grpc-status', { headers, names: namesOf(headers) })).map(Number)
 }
 
 /** Whether only the proxy may set this header. */

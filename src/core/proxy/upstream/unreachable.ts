@@ -54,7 +54,7 @@ const CERTIFICATE_ALERT =
   /_ALERT_(?:(?:BAD|UNSUPPORTED)_CERTIFICATE|CERTIFICATE_(?:REQUIRED|REVOKED|EXPIRED|UNKNOWN)|UNKNOWN_CA)$/
 
 /** Wraps a connection error with its cause and fix. */
-export function explain(error: NodeJS.ErrnoException, settings: ForwardSettings): Error {
+export function explainUnreachable(error: NodeJS.ErrnoException, settings: ForwardSettings): Error {
   const { code = '', message } = error
   const reason = reasonOf(error, settings)
   // OpenSSL's messages contain memory addresses and source lines. Some of Node's are empty.
@@ -76,7 +76,7 @@ export function explainTlsRejection(
   error: NodeJS.ErrnoException,
   settings: ForwardSettings,
 ): Error | undefined {
-  return CERTIFICATE_ALERT.test(error.code ?? '') ? explain(error, settings) : undefined
+  return CERTIFICATE_ALERT.test(error.code ?? '') ? explainUnreachable(error, settings) : undefined
 }
 
 function reasonOf(

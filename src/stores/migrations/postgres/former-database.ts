@@ -9,7 +9,7 @@ import { codeOf } from '../../../base/errors.ts'
 import type { ConnectionParameters } from '../../../config/postgres-parameters.ts'
 import {
   ConnectError,
-  explain,
+  explainPostgresError,
   NoPasswordError,
   ReadOnlyError,
   TlsError,
@@ -163,5 +163,5 @@ function isDenial(error: unknown): boolean {
   if (error instanceof NoPasswordError || DENIED.includes(codeOf(error) ?? '')) return true
   // PgBouncer has one SQLSTATE for all errors, and does not translate its messages.
   const denials = /no such|does not exist|authentication failed|not allowed|rejected|denied/
-  return codeOf(error) === '08P01' && denials.test(explain(error))
+  return codeOf(error) === '08P01' && denials.test(explainPostgresError(error))
 }

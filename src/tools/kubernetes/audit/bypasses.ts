@@ -24,7 +24,7 @@ import {
   type Subject,
 } from './cluster.ts'
 import type { Path } from '../model/jsonpatch.ts'
-import type { Finding } from './finding.ts'
+import type { AuditFinding } from './finding.ts'
 import { fixEgress, fixPolicy, fixService, type EgressChange, type PolicyChange } from './fixes.ts'
 import { describeForwarder, findForwarder } from './forwarders.ts'
 import {
@@ -40,9 +40,9 @@ import { OBSERVING } from '../inject/route-warnings.ts'
 import { SHARED } from '../inject/shared-store-advice.ts'
 import { OWN_PORT_NAME, SIDECAR } from '../inject/sidecar.ts'
 
-export function findBypasses(cluster: Objects): Finding[] {
+export function findBypasses(cluster: Objects): AuditFinding[] {
   const fenced = cluster.subjects.filter(isFenced)
-  const findings: Finding[] = []
+  const findings: AuditFinding[] = []
   const relations = relate(cluster)
   // Later checks see the fixed policies, so that no problem is reported twice.
   const fixed = new Map<NetworkPolicy, NetworkPolicy>()
@@ -87,7 +87,7 @@ function formatPath(path: Path): string {
     .slice(1)
 }
 
-function checkIngress({ label }: NetworkPolicy, change: PolicyChange): Finding {
+function checkIngress({ label }: NetworkPolicy, change: PolicyChange): AuditFinding {
   const { path, added, removed, kept, blocked: pods } = change
   const lines = added.map((port) => `- port: ${port}`).join(', ')
   const remedy =
@@ -104,16 +104,16 @@ function checkIngress({ label }: NetworkPolicy, change: PolicyChange): Finding {
   }
 }
 
-function checkEgress(policy: NetworkPolicy, change: EgressChange): Finding {
+function checkEgress(policy: NetworkPolicy, change: EgressChange): AuditFinding {
   const ports = change.added.map((port) => `"- port: ${port}"`).join(', ')
   const message = `its Pods do not reach ${labels(change.blocked)}, although the Pods are ready: add ${ports} to ${formatPath(change.path)}`
   return { way: 'cut-off', object: policy.label, message }
 }
 
-function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[] {
+function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): AuditFinding[] {
   const { label, pod, fence } = subject
-  const findings: Finding[] = []
-  const add = (way: Finding['way'], message: string, isCertain = false) => {
+  const findings: AuditFinding[] = []
+  const add = (way: AuditFinding['way'], message: string, isCertain = false) => {
     findings.push({ way, object: label, message, isCertain: isCertain && !subject.observes })
   }
 
@@ -193,7 +193,7 @@ function checkPod(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[
  * Finds the app's open ports. Clients can reach those at the Pod's address, even if no Service
  * lists them.
  */
-function checkOpenPorts(subject: Fenced, applying: readonly NetworkPolicy[]): Finding[] {
+function checkOpenPorts(subject: Fenced, applying: readonly NetworkPolicy[]): AuditFinding[] {
   const { label: object, pod, fence, neighbours } = subject
   // The app runs outside this Pod, or its address is unknown. An unknown address is reported as a
   // doubt.
@@ -229,7 +229,7 @@ function checkOpenPorts(subject: Fenced, applying: readonly NetworkPolicy[]): Fi
       const message = `port ${port} accepts connections on the Pod's own address: ${close} with a NetworkPolicy, and ${keep}${otherwise}`
       return { way, object, message }
     }
-    return applying.flatMap((policy): Finding[] => {
+    return applying.flatMap((policy): AuditFinding[] => {
       if (admits([policy], pod, port)) {
         const message = `${policy.label} allows connections to the app's port ${port}: ${close} there, and ${keep}${otherwise}`
         return [{ way, object, message }]
@@ -332,12 +332,12 @@ function isSteered({ fence }: Fenced): boolean {
   return fence.portName !== OWN_PORT_NAME
 }
 
-function checkService(service: Service, relations: Relations): Finding[] {
+function checkService(service: Service, relations: Relations): AuditFinding[] {
   const selected = relations.podsOf(service)
   const fenced = selected.filter(isFenced)
-  const findings: Finding[] = []
+  const findings: AuditFinding[] = []
   // `bypassed` are the Pods for which the finding is certain.
-  const add = (way: Finding['way'], message: string, bypassed: readonly Subject[] = []) =>
+  const add = (way: AuditFinding['way'], message: string, bypassed: readonly Subject[] = []) =>
     findings.push({ way, object: service.label, message, isCertain: enforces(bypassed) })
   const open = fenced.filter(({ fence }) => fence.openPort !== undefined)
   const exposed = fenced.filter(
@@ -435,7 +435,7 @@ function checkSharedStores(
   fenced: readonly Fenced[],
   services: readonly Service[],
   relations: Relations,
-): Finding[] {
+): AuditFinding[] {
   const servicesOf = (one: Fenced) =>
     services.filter((service) => relations.podsOf(service).includes(one))
   // One Pod of each workload is enough. Flagger runs a copy of `web` as `web-primary`.
@@ -443,7 +443,7 @@ function checkSharedStores(
     fenced.map((one) => [`${one.namespace}/${one.workload?.replace(/-primary$/, '')}`, one]),
   )
   const firsts = new Map<string, Fenced>()
-  return [...workloads.values()].flatMap((one): Finding[] => {
+  return [...workloads.values()].flatMap((one): AuditFinding[] => {
     const { namespace, label, workload, fence } = one
     if (fence.sharedStore === undefined || workload === undefined) return []
     const store = `${namespace}/${fence.sharedStore}`
@@ -470,7 +470,10 @@ function checkSharedStores(
  * Finds autoscalers that can scale up a workload with a SQLite store. KEDA's default maximum is
  * 100.
  */
-function checkScaler({ label, namespace, spec }: Scaler, fenced: readonly Fenced[]): Finding[] {
+function checkScaler(
+  { label, namespace, spec }: Scaler,
+  fenced: readonly Fenced[],
+): AuditFinding[] {
   const { kind, name } = spec.scaleTargetRef
   const workload = `${kind ?? 'Deployment'} ${name}`
   const most = spec.maxReplicas ?? spec.maxReplicaCount ?? 100
@@ -492,7 +495,10 @@ function checkScaler({ label, namespace, spec }: Scaler, fenced: readonly Fenced
  * Checks the EndpointSlices, which show where a Service actually routes. They can also be written
  * manually.
  */
-function checkSlices(slices: readonly EndpointSlice[], subjects: readonly Subject[]): Finding[] {
+function checkSlices(
+  slices: readonly EndpointSlice[],
+  subjects: readonly Subject[],
+): AuditFinding[] {
   const byName = new Map<string, Subject>()
   const byAddress = new Map<string, Subject>()
   for (const subject of subjects) {
@@ -512,9 +518,9 @@ function checkSlices(slices: readonly EndpointSlice[], subjects: readonly Subjec
   })
 }
 
-function checkSlice(slice: EndpointSlice, reached: readonly Subject[]): Finding[] {
+function checkSlice(slice: EndpointSlice, reached: readonly Subject[]): AuditFinding[] {
   const ports = (slice.ports ?? []).map(({ port }) => port)
-  const findings: Finding[] = []
+  const findings: AuditFinding[] = []
   const past = reached
     .filter(isFenced)
     .filter(({ fence }) => fence.openPort !== undefined && ports.includes(fence.openPort))

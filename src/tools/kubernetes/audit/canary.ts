@@ -4,19 +4,19 @@
  * Flagger overwrites those Services, so only the Canary can correct them. NetworkPolicies do not
  * count here, because Flagger gives its Pods another label, which a policy can miss.
  */
-import type { Finding } from './finding.ts'
+import type { AuditFinding } from './finding.ts'
 import { resolvePort, targetOf, type Borrower, type CanaryService, type Fenced } from './cluster.ts'
 import { describeForwarder, findForwarder } from './forwarders.ts'
 
-export function checkCanary(canary: Borrower, fenced: readonly Fenced[]): Finding[] {
+export function checkCanary(canary: Borrower, fenced: readonly Fenced[]): AuditFinding[] {
   const { label: object, namespace, workload, service } = canary
   const subjects = fenced.filter((one) => one.workload === workload && one.namespace === namespace)
   const subject = subjects.find(({ live }) => !live) ?? subjects[0]
   if (service === undefined || subject === undefined) return []
   const { pod, fence, templatePorts } = subject
   const { openPort, proxyPort, portName } = fence
-  const findings: Finding[] = []
-  const add = (way: Finding['way'], message: string) =>
+  const findings: AuditFinding[] = []
+  const add = (way: AuditFinding['way'], message: string) =>
     findings.push({ way, object, message, isCertain: !subject.observes })
 
   const target = targetOf(service)

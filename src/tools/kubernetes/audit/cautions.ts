@@ -3,7 +3,7 @@
  * workers have written, so each caution has a condition. Pure.
  */
 import { unique } from '../../../base/lists.ts'
-import type { Finding } from './finding.ts'
+import type { AuditFinding } from './finding.ts'
 
 export const LOCK_OUT = 'lock the old owners out: follow "After a loss of marks" in the manual'
 
@@ -16,7 +16,7 @@ const BYPASSED = `${STILL_STALE}, because the store lacks the tokens of writes t
 
 const OTHER_STORE = `${STILL_STALE}, because marks do not move between Pods, volumes or store-names. If the reported setup has served workers, then for each workload that you correct, ${STEPS}`
 
-const CAUTIONS: Readonly<Record<Finding['way'], string | undefined>> = {
+const CAUTIONS: Readonly<Record<AuditFinding['way'], string | undefined>> = {
   'misplaced-annotation': BYPASSED,
   'missing-label': BYPASSED,
   'unfenced-endpoint': BYPASSED,
@@ -44,6 +44,6 @@ const CAUTIONS: Readonly<Record<Finding['way'], string | undefined>> = {
   'cut-off': undefined,
 }
 
-export function cautionsOf(findings: readonly Finding[]): string[] {
+export function cautionsOf(findings: readonly AuditFinding[]): string[] {
   return unique(findings.flatMap(({ way }) => CAUTIONS[way] ?? []))
 }

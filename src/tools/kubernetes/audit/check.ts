@@ -9,7 +9,7 @@ import { SIDECAR } from '../inject/sidecar.ts'
 import { configMapsIn } from '../text/config-maps.ts'
 import { readObjects, type Input } from '../text/objects.ts'
 import { findBypasses } from './bypasses.ts'
-import type { Finding } from './finding.ts'
+import type { AuditFinding } from './finding.ts'
 import { LOCK_OUT } from './cautions.ts'
 import { Cluster, isFenced } from './cluster.ts'
 import type { Doubt } from './doubts.ts'
@@ -23,7 +23,7 @@ export type Checked =
       readonly fenced: number
       /** How many have no fence yet, but get an enforcing one if the injector is installed. */
       readonly asking: number
-      readonly findings: readonly Finding[]
+      readonly findings: readonly AuditFinding[]
       /** What is probably wrong, but may be intended. */
       readonly warnings: readonly string[]
       /** What the audit could not determine. */

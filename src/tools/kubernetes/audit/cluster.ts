@@ -11,7 +11,7 @@ import {
   type Port,
 } from '../model/pod.ts'
 import { NO_CONFIG_MAPS, type ConfigMaps } from '../model/environment.ts'
-import type { Finding } from './finding.ts'
+import type { AuditFinding } from './finding.ts'
 import {
   borrowedWorkloadOf,
   sidecarDoubts,
@@ -23,7 +23,7 @@ import {
 import { findNeighbours, type Neighbour } from './neighbours.ts'
 import { LINKERD_INJECT, SKIPPED_PORTS, tunnelTo } from '../inject/linkerd.ts'
 import { findMeshBypass } from '../inject/mesh.ts'
-import { decide, refusalOf } from '../inject/patch.ts'
+import { decide, denialOf } from '../inject/patch.ts'
 import { patternWarnings } from '../inject/route-warnings.ts'
 import { asksForFence, type Injector } from '../inject/settings.ts'
 import { observes, readFence, type PodFence } from '../inject/pod-fence.ts'
@@ -31,7 +31,7 @@ import { delayWarnings } from '../inject/shutdown-delay.ts'
 import { distantTimeWarnings } from '../inject/store-creation.ts'
 import { readSidecarSettings, type SidecarSettings } from '../inject/sidecar-settings.ts'
 import { storeProxyDoubts } from '../inject/store-proxy.ts'
-import type { Place } from '../text/objects.ts'
+import type { InputPosition } from '../text/objects.ts'
 import {
   hasNestedRequest,
   hasNestedSidecar,
@@ -44,7 +44,7 @@ import {
   problemsOf,
   replicaProblems,
   unusedKeyWarnings,
-  type Problem,
+  type WorkloadProblem,
 } from '../inject/workload-problems.ts'
 
 const PortReference = z.union([z.string(), z.int()])
@@ -156,7 +156,7 @@ export interface Read {
   readonly namespace: string
   /** If false, `namespace` is `default`, but the object may be applied to any namespace. */
   readonly hasNamespace: boolean
-  readonly place: Place
+  readonly place: InputPosition
 }
 
 /** A Pod of a cluster, or a manifest's Pod as it will be after injection. */
@@ -233,7 +233,7 @@ export class Cluster {
   /** The network policies of other API groups, such as Cilium's and Calico's. */
   readonly foreignPolicies: Read[] = []
   /** The findings that concern a single object. */
-  readonly findings: Finding[] = []
+  readonly findings: AuditFinding[] = []
   /** What is probably wrong, but may be intended. */
   readonly notes: string[] = []
   readonly doubts: Doubt[] = []
@@ -256,7 +256,7 @@ export class Cluster {
    * Adds an object, or returns an error if it cannot be read. Ignores kinds that have nothing to do
    * with Pods.
    */
-  add(object: Manifest, place: Place): string | undefined {
+  add(object: Manifest, place: InputPosition): string | undefined {
     const { kind, apiVersion, metadata, spec, ports, endpoints } = object
     const named = {
       label: nameOf(object),
@@ -358,7 +358,7 @@ export class Cluster {
     this.#report(object, problems)
   }
 
-  #report(object: Manifest, problems: readonly Problem[]): void {
+  #report(object: Manifest, problems: readonly WorkloadProblem[]): void {
     for (const { about: way, message, fault } of problems) {
       this.findings.push({ way, object: nameOf(object), message, isCertain: fault !== undefined })
     }
@@ -379,7 +379,7 @@ export class Cluster {
     this.#note(object, unusedKeyWarnings(object, pod, this.#injector))
     this.#report(object, problemsOf(object, pod, decision, this.#injector))
     // For a workload, `problemsOf` has already reported the refusal.
-    const refusal = object.kind === 'Pod' ? refusalOf(decision) : undefined
+    const refusal = object.kind === 'Pod' ? denialOf(decision) : undefined
     if (refusal !== undefined) {
       this.#report(object, [{ about: 'refused', message: refusal.reason }])
     }

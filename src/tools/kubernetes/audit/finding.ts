@@ -1,9 +1,9 @@
-import type { Problem } from '../inject/workload-problems.ts'
+import type { WorkloadProblem } from '../inject/workload-problems.ts'
 
 /** What the audit knows to be wrong. */
-export interface Finding {
+export interface AuditFinding {
   readonly way:
-    | Problem['about']
+    | WorkloadProblem['about']
     | 'missing-sidecar'
     | 'observing'
     | 'unfenced-endpoint'

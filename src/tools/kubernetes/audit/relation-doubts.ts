@@ -1,7 +1,7 @@
 /** Finds doubts (doubts.ts) that involve several objects. Pure. */
 import { isTcp, type Port } from '../model/pod.ts'
 import { findBypasses, isBypassPort } from './bypasses.ts'
-import type { Finding } from './finding.ts'
+import type { AuditFinding } from './finding.ts'
 import {
   isFenced,
   isOpen,
@@ -144,7 +144,7 @@ function namespaceDoubts(cluster: Objects, fenced: readonly Fenced[]): Doubt[] {
   namespaces.delete('default')
   if (namespaces.size === 0) return []
 
-  const keyOf = ({ object, message }: Finding) => `${object}: ${message}`
+  const keyOf = ({ object, message }: AuditFinding) => `${object}: ${message}`
   const known = new Set(findBypasses(cluster).map(keyOf))
   return [...namespaces].flatMap((namespace) =>
     findBypasses(appliedTo(namespace, cluster))

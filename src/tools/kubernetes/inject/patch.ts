@@ -21,7 +21,7 @@ import {
   keepResources,
 } from './mesh.ts'
 import type { Move } from './move.ts'
-import { planFence, type Plan } from './plan.ts'
+import { planFence, type InjectionPlan } from './plan.ts'
 import {
   findContainer,
   type Container,
@@ -34,7 +34,7 @@ import { readAnnotations, type Injector } from './settings.ts'
 import { REDIRECT, rewrite, SIDECAR } from './sidecar.ts'
 import { skipStoreProxies } from './store-proxy.ts'
 
-export type Decision =
+export type PodDecision =
   /** The Pod asks for no fence, or is of a kind that cannot have one. The latter gets a warning. */
   { readonly kind: 'ignored'; readonly warning: string | undefined } | Injected | Denied
 
@@ -50,7 +50,7 @@ export interface Injected {
 }
 
 /** Why the webhook refuses the Pod, if it does. */
-export function refusalOf(decision: Decision): Denied | undefined {
+export function denialOf(decision: PodDecision): Denied | undefined {
   if (decision.kind === 'denied') return decision
   if (decision.kind === 'ignored' || decision.unsteered === undefined) return undefined
   return deny('no annotation says how clients reach the fence', decision.unsteered)
@@ -67,7 +67,7 @@ export function decide(
   pod: Pod,
   injector: Injector,
   claimTemplates: readonly string[] = [],
-): Decision {
+): PodDecision {
   const annotations = pod.metadata?.annotations ?? {}
   const asked = readAnnotations(annotations, injector.prefix, injector.defaults)
   if (asked.kind === 'no') return checkLabel(pod, injector.prefix)
@@ -108,7 +108,7 @@ export function decide(
  * Refuses a Pod that has the `inject` label but not the annotation. Servers before 1.28 call a
  * webhook by label only, so a Pod with the label is meant to be fenced.
  */
-function checkLabel(pod: Pod, prefix: string): Decision {
+function checkLabel(pod: Pod, prefix: string): PodDecision {
   const key = `${prefix}/inject`
   const { labels, annotations } = pod.metadata ?? {}
   if (parseBoolean(labels?.[key] ?? '') !== true || annotations?.[key] !== undefined) {
@@ -131,7 +131,7 @@ function renameAppPort(draft: Draft, app: AppPort): void {
   else if (presentName !== newName) draft.swap(name, presentName, newName)
 }
 
-function moveApp(draft: Draft, { app, move }: Plan): void {
+function moveApp(draft: Draft, { app, move }: InjectionPlan): void {
   const env = ['spec', 'containers', app.containerIndex, 'env']
   for (const { index, name, value } of move.env) {
     if (index === undefined) {
@@ -145,7 +145,7 @@ function moveApp(draft: Draft, { app, move }: Plan): void {
 }
 
 /** Updates the app's probes and hooks to the new name or number of its port. */
-function updateActions(draft: Draft, { app, move }: Plan): void {
+function updateActions(draft: Draft, { app, move }: InjectionPlan): void {
   const { container } = app
   const actions = [
     { at: ['livenessProbe'], action: container.livenessProbe },
@@ -182,14 +182,14 @@ function follow(
   return typeof reference === 'string' ? newName : reference
 }
 
-function mountSocketFolder(draft: Draft, { app, upstream }: Plan): void {
+function mountSocketFolder(draft: Draft, { app, upstream }: InjectionPlan): void {
   if (upstream.appMount === undefined) return
   const mounts = ['spec', 'containers', app.containerIndex, 'volumeMounts']
   draft.ensure(mounts, [])
   draft.append(mounts, upstream.appMount)
 }
 
-function placeContainers(draft: Draft, plan: Plan, store: string): void {
+function placeContainers(draft: Draft, plan: InjectionPlan, store: string): void {
   const { native, redirect } = plan
   const sidecar = keepResources(draft.pod, keepProbes(draft.pod, plan.sidecar, native))
   // A native sidecar comes before the user's init containers, so that they can reach it. An

@@ -12,7 +12,7 @@ import { listSteerings, steeringWarning } from './steering-messages.ts'
 import { chooseUpstream, type Upstream } from './upstream.ts'
 import { chooseConfig, chooseKeys, chooseStore } from './volumes.ts'
 
-export interface Plan {
+export interface InjectionPlan {
   readonly app: AppPort
   readonly move: Move
   readonly upstream: Upstream
@@ -42,7 +42,7 @@ export function planFence(
   wanted: PodSettings,
   injector: Injector,
   claimTemplates: readonly string[],
-): Plan | Denied {
+): InjectionPlan | Denied {
   if (pod.spec.hostNetwork === true) {
     return deny(
       "the Pod has hostNetwork: its ports are the node's, and no sidecar can stand in front of them",

@@ -8,7 +8,7 @@ import { parseBoolean } from '../../../base/boolean.ts'
 import { valueAt } from '../../../config/explain.ts'
 import * as z from 'zod'
 import { findContainer, Metadata, type Pod, type Texts } from '../model/pod.ts'
-import { decide, refusalOf, type Decision } from './patch.ts'
+import { decide, denialOf, type PodDecision } from './patch.ts'
 import { observes, readFence, takesOverName, type PodFence } from './pod-fence.ts'
 import { warnOfClass } from './resources.ts'
 import { routeWarnings } from './route-warnings.ts'
@@ -21,7 +21,7 @@ import { distantTimeWarnings } from './store-creation.ts'
 import { storeProxyDoubts } from './store-proxy.ts'
 import { isMadeByWorkload, readTemplate, type Manifest } from './workload.ts'
 
-export interface Problem {
+export interface WorkloadProblem {
   readonly about:
     'misplaced-annotation' | 'missing-label' | 'refused' | 'several-replicas' | 'rolling-update'
   readonly message: string
@@ -54,7 +54,7 @@ export function reviewWorkload(object: Manifest, injector: Injector, before?: Ma
   // `kubectl delete --cascade=orphan` removes a ReplicaSet's owner, and that adds no fault.
   const old = before && { ...before, metadata: { ...before.metadata, ownerReferences: [] } }
   const known = (old && examine(old, injector))?.problems.flatMap(({ fault }) => fault ?? [])
-  const isAdded = ({ fault }: Problem) =>
+  const isAdded = ({ fault }: WorkloadProblem) =>
     fault !== undefined &&
     !known?.some(({ id, size = 0 }) => id === fault.id && size >= (fault.size ?? 0))
   return {
@@ -78,7 +78,7 @@ function examine(object: Manifest, injector: Injector) {
 }
 
 /** Repeated for the workload, because the webhook's warnings for a Pod reach only its controller. */
-function podWarnings(template: Pod, decision: Decision): string[] {
+function podWarnings(template: Pod, decision: PodDecision): string[] {
   const pod = decision.kind === 'injected' ? decision.pod : template
   const settings = readSidecarSettings(pod)
   const messages = [
@@ -87,7 +87,7 @@ function podWarnings(template: Pod, decision: Decision): string[] {
     ...distantTimeWarnings(settings, Date.now()),
     ...storeProxyDoubts(pod, settings),
   ]
-  if (decision.kind !== 'injected' || refusalOf(decision) !== undefined) return messages
+  if (decision.kind !== 'injected' || denialOf(decision) !== undefined) return messages
   const sidecar = findContainer(pod, SIDECAR)?.container
   const lostClass = sidecar === undefined ? '' : warnOfClass(pod, sidecar)
   if (lostClass !== '') messages.push(lostClass)
@@ -104,9 +104,9 @@ function podWarnings(template: Pod, decision: Decision): string[] {
 export function problemsOf(
   object: Manifest,
   pod: Pod,
-  decision: Decision,
+  decision: PodDecision,
   injector: Injector,
-): Problem[] {
+): WorkloadProblem[] {
   const { prefix } = injector
   if (object.kind === 'Pod' || isMadeByWorkload(object)) return []
   const found = misplacedAnnotations(object, pod, prefix)
@@ -118,7 +118,7 @@ export function problemsOf(
       fault: { id: 'label' },
     })
   }
-  const refusal = refusalOf(decision)
+  const refusal = denialOf(decision)
   if (refusal !== undefined) {
     found.push({ about: 'refused', message: `its Pods will be refused: ${refusal.reason}` })
   }
@@ -148,7 +148,7 @@ const HARMLESS = [
   'log-level',
 ]
 
-function misplacedAnnotations(object: Manifest, pod: Pod, prefix: string): Problem[] {
+function misplacedAnnotations(object: Manifest, pod: Pod, prefix: string): WorkloadProblem[] {
   const about = 'misplaced-annotation'
   const inject = `${prefix}/inject`
   const outer = outerAnnotations(object)
@@ -215,8 +215,12 @@ const Replicated = z.object({
 })
 
 /** Finds workloads that run several Pods with a sqlite store. */
-export function replicaProblems(object: Manifest, fence: PodFence, observing: boolean): Problem[] {
-  const found: Problem[] = []
+export function replicaProblems(
+  object: Manifest,
+  fence: PodFence,
+  observing: boolean,
+): WorkloadProblem[] {
+  const found: WorkloadProblem[] = []
   const replicated = Replicated.safeParse(object)
   if (!replicated.success) return found
   const { replicas, strategy } = replicated.data.spec
@@ -245,7 +249,7 @@ export function replicaProblems(object: Manifest, fence: PodFence, observing: bo
 }
 
 /** The webhook accepts a StatefulSet's Pod with a sqlite store only if its ordinal is 0. */
-function ordinalProblems(object: Manifest, fence: PodFence): Problem[] {
+function ordinalProblems(object: Manifest, fence: PodFence): WorkloadProblem[] {
   if (object.kind !== 'StatefulSet' || fence.sharedStore !== undefined) return []
   const start = Replicated.safeParse(object).data?.spec.ordinals?.start ?? 0
   if (start === 0) return []

@@ -2,7 +2,7 @@
 import * as z from 'zod'
 import { parseBoolean } from '../../../base/boolean.ts'
 import { Metadata, fits, errorIn, readPod, type Pod } from '../model/pod.ts'
-import { isList, isMapping, type Mapping } from '../model/values.ts'
+import { isList, isPlainMapping, type Mapping } from '../model/values.ts'
 import type { Injector } from './settings.ts'
 import { SIDECAR } from './sidecar.ts'
 
@@ -17,7 +17,7 @@ export type Manifest = z.output<typeof ManifestSchema>
 export function readManifest(
   value: unknown,
 ): { readonly object: Manifest } | { readonly error: string } {
-  if (!isMapping(value)) {
+  if (!isPlainMapping(value)) {
     return {
       error:
         'not a Kubernetes object: expected a mapping with a kind, as kubectl prints with -o yaml or -o json',
@@ -113,7 +113,7 @@ function hasNested(
   const search = (value: unknown): boolean =>
     isList(value)
       ? value.some(search)
-      : isMapping(value) && (isWanted(value) || Object.entries(value).some(searchField))
+      : isPlainMapping(value) && (isWanted(value) || Object.entries(value).some(searchField))
   // A selector's labels refer to the Pods of other objects.
   const searchField = ([key, value]: [string, unknown]) =>
     !/selector$|^matchLabels$/i.test(key) && search(value)
@@ -138,5 +138,5 @@ export function isMadeByWorkload({ kind, metadata }: Manifest): boolean {
 }
 
 function member(value: unknown, key: string): unknown {
-  return isMapping(value) ? value[key] : undefined
+  return isPlainMapping(value) ? value[key] : undefined
 }

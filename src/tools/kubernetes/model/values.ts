@@ -4,7 +4,7 @@ import type { Path } from './jsonpatch.ts'
 export type Mapping = Record<string, unknown>
 
 /** Stricter than the configuration's `isMapping`, because a `TypedNumber` is an object, too. */
-export function isMapping(value: unknown): value is Mapping {
+export function isPlainMapping(value: unknown): value is Mapping {
   return (
     typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype
   )
@@ -18,5 +18,5 @@ export function isList(value: unknown): value is readonly unknown[] {
 export function replaceAt<T>(tree: T, [key, ...rest]: Path, value: unknown): T {
   if (key === undefined) return value as T
   if (isList(tree)) return tree.with(Number(key), replaceAt(tree[Number(key)], rest, value)) as T
-  return isMapping(tree) ? { ...tree, [key]: replaceAt(tree[key], rest, value) } : tree
+  return isPlainMapping(tree) ? { ...tree, [key]: replaceAt(tree[key], rest, value) } : tree
 }

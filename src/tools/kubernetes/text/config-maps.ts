@@ -6,7 +6,7 @@
  */
 import { readManifest, type Manifest } from '../inject/workload.ts'
 import type { ConfigMaps } from '../model/environment.ts'
-import { isMapping } from '../model/values.ts'
+import { isPlainMapping } from '../model/values.ts'
 import { UnreadableError } from './limits.ts'
 import type { Input } from './objects.ts'
 import { mapObjects, parse, splitLargeList, type LargeList } from './parts.ts'
@@ -74,7 +74,7 @@ function readConfigMaps(part: Buffer, list: LargeList | undefined): Manifest[] {
 }
 
 function textsOf(data: unknown): Record<string, string> {
-  const entries = Object.entries(isMapping(data) ? data : {})
+  const entries = Object.entries(isPlainMapping(data) ? data : {})
   return Object.fromEntries(
     entries.filter((one): one is [string, string] => typeof one[1] === 'string'),
   )

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { load } from 'js-yaml'
 import { isMap, isScalar, isSeq, type ParsedNode, type YAMLMap, type YAMLSeq } from 'yaml'
-import { isList, isMapping, type Mapping } from '../model/values.ts'
+import { isList, isPlainMapping, type Mapping } from '../model/values.ts'
 import { UnreadableError } from './limits.ts'
 import { hasMembers, printBlock, printFlow, printMembers } from './print.ts'
 import { resolvePlain, TypedNumber } from './scalars.ts'
@@ -59,7 +59,7 @@ export function keepNumbers(value: unknown, typed: unknown): unknown {
   if (isList(value) && isList(typed)) {
     return align(typed, value).map((origin, i) => keepNumbers(value[i], typed[origin]))
   }
-  if (!isMapping(value) || !isMapping(typed)) return value
+  if (!isPlainMapping(value) || !isPlainMapping(typed)) return value
   return Object.fromEntries(
     Object.entries(value).map(([key, member]) => [key, keepNumbers(member, typed[key])]),
   )
@@ -71,7 +71,7 @@ export function keepNumbers(value: unknown, typed: unknown): unknown {
  */
 function align(before: readonly unknown[], after: readonly unknown[]): number[] {
   if (before.length === after.length) return after.map((_, i) => i)
-  const identity = (item: unknown) => (isMapping(item) ? (item.name ?? item) : item)
+  const identity = (item: unknown) => (isPlainMapping(item) ? (item.name ?? item) : item)
   let next = 0
   return after.map((item) => {
     const found = before.findIndex(
@@ -101,7 +101,7 @@ function change(text: string, node: ParsedNode, before: unknown, after: unknown)
   if (hasMembers(before) && hasMembers(after)) {
     if (isSeq(node) && isList(before) && isList(after))
       splices = changeList(text, node, before, after)
-    if (isMap(node) && isMapping(before) && isMapping(after))
+    if (isMap(node) && isPlainMapping(before) && isPlainMapping(after))
       splices = changeMapping(text, node, before, after)
   }
   return splices ?? [replace(text, node, after)]

@@ -1,5 +1,5 @@
 /** Parses JSON, which is many times faster than parsing it as YAML. Pure. */
-import { isMapping } from '../model/values.ts'
+import { isPlainMapping } from '../model/values.ts'
 import { MAX_DEPTH, TOO_DEEP, UnreadableError } from './limits.ts'
 import { TypedNumber, type Numbers } from './scalars.ts'
 
@@ -11,7 +11,7 @@ const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[-+.\deE]*/g
 const NUMBER = '\0number'
 
 /** Undefined if `text` is not a JSON object. It may still be YAML in flow style. */
-export function parseJson(text: string, numbers: Numbers): unknown {
+export function parseJsonObject(text: string, numbers: Numbers): unknown {
   if (!/^\s*\{/.test(text)) return undefined
   let value: unknown
   try {
@@ -28,7 +28,7 @@ export function parseJson(text: string, numbers: Numbers): unknown {
   )
   if (marked === text) return value
   return JSON.parse(marked, (_, member: unknown) =>
-    isMapping(member) && typeof member[NUMBER] === 'string'
+    isPlainMapping(member) && typeof member[NUMBER] === 'string'
       ? new TypedNumber(member[NUMBER])
       : member,
   )

@@ -18,7 +18,7 @@ export interface Input {
  * and of the object in that part. A part is the unit of parsing: a whole document, or one item of a
  * large List.
  */
-export type Place = `${number}/${number}/${number}`
+export type InputPosition = `${number}/${number}/${number}`
 
 const MAX_ERRORS = 20
 
@@ -28,7 +28,7 @@ const MAX_ERRORS = 20
  */
 export function readObjects(
   inputs: readonly Input[],
-  visit: (object: Manifest, place: Place) => string | undefined,
+  visit: (object: Manifest, place: InputPosition) => string | undefined,
   warnings?: string[],
 ): string[] {
   const errors: string[] = []

@@ -1,6 +1,6 @@
 /** Parses a document in parts: at once, or item by item if it is a large List. Pure. */
-import { isList, isMapping, type Mapping } from '../model/values.ts'
-import { parseJson } from './json.ts'
+import { isList, isPlainMapping, type Mapping } from '../model/values.ts'
+import { parseJsonObject } from './json.ts'
 import {
   MAX_ALIASED_LIST_BYTES,
   MAX_OBJECT_BYTES,
@@ -16,7 +16,8 @@ const LARGE_LIST_BYTES = 100_000
 export type Mapper = (object: unknown, position: number) => unknown
 
 export function parse(bytes: Buffer, numbers: Numbers): unknown {
-  const json = bytes.length > MAX_OBJECT_BYTES ? undefined : parseJson(bytes.toString(), numbers)
+  const json =
+    bytes.length > MAX_OBJECT_BYTES ? undefined : parseJsonObject(bytes.toString(), numbers)
   if (json !== undefined) return json
   if (bytes.length <= MAX_YAML_BYTES) return valueOf(parseYaml(bytes.toString()), numbers)
   const limit = `${MAX_YAML_BYTES / 1e6} MB (${MAX_OBJECT_BYTES / 1e6} MB in valid JSON)`
@@ -48,7 +49,7 @@ export function splitLargeList(bytes: Buffer): LargeList | undefined {
 }
 
 function isListObject(value: unknown): value is Mapping {
-  return isMapping(value) && typeof value.kind === 'string' && value.kind.endsWith('List')
+  return isPlainMapping(value) && typeof value.kind === 'string' && value.kind.endsWith('List')
 }
 
 /**
@@ -63,7 +64,7 @@ export function mapObjects(part: unknown, list: LargeList | undefined, map: Mapp
     }
     // In a PodList from the API server, the items have no kind.
     const kind = parent === undefined ? '' : String(parent.kind).replace(/List$/, '')
-    const inherits = kind !== '' && isMapping(value) && value.kind === undefined
+    const inherits = kind !== '' && isPlainMapping(value) && value.kind === undefined
     const object = inherits ? { apiVersion: parent?.apiVersion ?? null, kind, ...value } : value
     const mapped = map(object, position++)
     return mapped === object ? value : mapped

@@ -1,5 +1,5 @@
 /** Prints values as YAML that kubectl, YAML 1.1 and YAML 1.2 all read alike. Pure. */
-import { isList, isMapping } from '../model/values.ts'
+import { isList, isPlainMapping } from '../model/values.ts'
 import { resolvePlain, TypedNumber } from './scalars.ts'
 
 /**
@@ -44,7 +44,7 @@ export function printMembers(value: object): string {
 }
 
 export function hasMembers(value: unknown): value is object {
-  return (isList(value) || isMapping(value)) && Object.keys(value).length > 0
+  return (isList(value) || isPlainMapping(value)) && Object.keys(value).length > 0
 }
 
 function printScalar(value: unknown): string {

@@ -2,8 +2,8 @@
 import { StringDecoder } from 'node:string_decoder'
 import type { Manifest } from '../inject/workload.ts'
 import { blockAt, editYaml, keepNumbers } from './edit.ts'
-import { parseJson } from './json.ts'
-import type { Input, Place } from './objects.ts'
+import { parseJsonObject } from './json.ts'
+import type { Input, InputPosition } from './objects.ts'
 import { mapObjects, parse, splitLargeList, type Mapper } from './parts.ts'
 import { UNPRINTABLE } from './print.ts'
 import { isEmpty, isFlow, splitDocuments } from './split.ts'
@@ -16,7 +16,7 @@ export type Edit = (object: Manifest) => Manifest
  */
 export function* writeObjects(
   inputs: readonly Input[],
-  edits: ReadonlyMap<Place, Edit>,
+  edits: ReadonlyMap<InputPosition, Edit>,
 ): Generator<string, undefined> {
   // The documents and parts that have edits.
   const edited = new Set(
@@ -61,7 +61,7 @@ function* writeDocument(
 ): Generator<string, undefined> {
   const list = splitLargeList(bytes)
   const converts =
-    list === undefined ? parseJson(bytes.toString(), 'values') !== undefined : isFlow(bytes)
+    list === undefined ? parseJsonObject(bytes.toString(), 'values') !== undefined : isFlow(bytes)
   if (list !== undefined)
     yield converts ? `${blockAt(list.fields, 0)}items:\n` : list.head.toString()
   let part = 0

@@ -17,7 +17,7 @@ import {
   type YAMLMap,
 } from 'yaml'
 import { parseSyntax, syntaxMessage } from '../../../base/yaml-syntax.ts'
-import { isList, isMapping } from '../model/values.ts'
+import { isList, isPlainMapping } from '../model/values.ts'
 import {
   MAX_ALIASED_LIST_BYTES,
   MAX_DEPTH,
@@ -231,7 +231,7 @@ export function valueOf({ text, root }: Syntax, numbers: Numbers): unknown {
     if (key.source !== '<<' || key.type !== 'PLAIN')
       return [[typeof name === 'string' ? name : keyOf(key), member]]
     return (isList(member) ? member.toReversed() : [member]).flatMap((merged) => {
-      if (!isMapping(merged))
+      if (!isPlainMapping(merged))
         throw fail('not valid YAML: << needs a mapping, or a list of them', key)
       return Object.entries(merged)
     })

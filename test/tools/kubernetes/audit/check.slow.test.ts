@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, test } from 'node:test'
 import { parse } from 'yaml'
-import type { Finding } from '../../../../src/tools/kubernetes/audit/finding.ts'
+import type { AuditFinding } from '../../../../src/tools/kubernetes/audit/finding.ts'
 import { checkManifests, injectManifests } from '../../../support/kubernetes/texts.ts'
 import {
   APP,
@@ -73,7 +73,7 @@ function check(...objects: unknown[]) {
   return checked
 }
 
-function ways(...objects: unknown[]): Finding['way'][] {
+function ways(...objects: unknown[]): AuditFinding['way'][] {
   return check(...objects).findings.map(({ way }) => way)
 }
 
