@@ -152,7 +152,8 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'stores/maintenance.slow',
     'stores/sqlite/resume.slow',
   ],
-  'src/stores/sqlite/worker.ts': [...SQLITE_TESTS, 'stores/sqlite/resume.slow'],
+  'src/stores/sqlite/marks.ts': [...SQLITE_TESTS, 'stores/sqlite/resume.slow'],
+  'src/stores/sqlite/worker.ts': SQLITE_TESTS,
   'src/stores/reset.ts': ['stores/reset', 'stores/maintenance.slow'],
   'src/stores/resume.ts': ['stores/resume', 'stores/unfinished'],
   'src/stores/migrate.ts': [

@@ -1,0 +1,245 @@
+/** Answers the thread's requests from an open store, and applies each commit in one transaction. */
+import type { Database } from 'better-sqlite3'
+import { joinToken, nextToken, splitToken, type Token } from '../../model/token.ts'
+import {
+  firstToken,
+  impliedMark,
+  mayBePruned,
+  type Floors,
+  type ScopeMark,
+} from '../../core/store/maintenance.ts'
+import { isGrant } from '../../core/store/metadata.ts'
+import type { LeaseRow, LeaseTerms } from '../../core/store/store.ts'
+import { checkpoint, closeComplete, trySetComplete } from './complete.ts'
+import type { OpenedFile } from './file.ts'
+import { FileWatch } from './file-watch.ts'
+import { changeFormat } from './format.ts'
+import { readFloors } from './generation.ts'
+import { lowerMark, pruneMarks, scanMarks, unusedMarks } from './maintenance.ts'
+import { STAMP } from './stamp.ts'
+import type { RaiseTuple, RaisedTuple, Changes, StoreResponses, Call } from './messages.ts'
+import { OF_THE_MARK, OLDER_TOO, prepare, tokenColumns, markRow, leaseRow } from './statements.ts'
+
+/**
+ * A checkpoint is due after this many rows. Each row writes a few pages of 4 KiB at the most, so
+ * the `-wal` stays small.
+ */
+const CHECKPOINT_AFTER = 1000
+
+export class Marks {
+  readonly #db: Database
+  readonly #sql: ReturnType<typeof prepare>
+  readonly #files: FileWatch
+  /** Whether earlier runs may have left writes in flight. */
+  #hasLeftBehind: boolean
+  #scopes: number
+  #floors: Floors
+  #rowsSinceCheckpoint = 0
+  /** False after a failed checkpoint, until `run.complete` is set again. */
+  #isComplete = true
+
+  constructor({ db, path, earlier }: OpenedFile) {
+    this.#db = db
+    this.#files = new FileWatch(path)
+    this.#hasLeftBehind = earlier.length > 0
+    this.#sql = prepare(db)
+    this.#floors = readFloors(db)
+    this.#scopes = this.#sql.count.get() ?? 0
+  }
+
+  handle({ method, payload }: Call): StoreResponses[keyof StoreResponses] {
+    // Repair `run.complete` here, because `close` does not run at a sudden exit.
+    this.#isComplete ||= trySetComplete(this.#db)
+    switch (method) {
+      case 'commit':
+        return this.#commit(payload)
+      case 'read': {
+        const row = this.#sql.read.get(payload)
+        return row && markRow(row)
+      }
+      case 'list': {
+        const [prefix, after, limit] = payload
+        const rows = this.#sql.list.all({ prefix, after: after ?? null, limit })
+        return rows.map(markRow).filter(({ scope }) => scope.startsWith(prefix))
+      }
+      case 'leases': {
+        const [after, limit] = payload
+        return this.#sql.leases.all({ after: after ?? null, limit }).map(leaseRow)
+      }
+      case 'lease': {
+        const row = this.#sql.lease.get(payload)
+        return row && leaseRow(row)
+      }
+      case 'leased':
+        return payload.filter((scope) => this.#sql.isLeased.get(scope) !== undefined)
+      case 'sealingKey':
+        this.#sql.makeKey.run(payload)
+        return this.#sql.sealingKey.get() ?? payload
+      case 'count':
+        return this.#scopes
+      case 'floors':
+        return this.#floors
+      case 'scan':
+        return scanMarks(this.#db, ...payload)
+      case 'unused':
+        return unusedMarks(this.#db, payload)
+      case 'prune':
+        return this.#prune(...payload)
+      case 'lower':
+        return lowerMark(this.#db, payload)
+      case 'fileChange':
+        return this.#files.findChange()
+      case 'markAsMigrated':
+        this.#markAsMigrated()
+        return undefined
+      default:
+        return method satisfies never
+    }
+  }
+
+  get isCheckpointDue(): boolean {
+    return this.#rowsSinceCheckpoint >= CHECKPOINT_AFTER
+  }
+
+  checkpoint(): void {
+    this.#rowsSinceCheckpoint = 0
+    this.#isComplete = false
+    this.#files.allow(() => checkpoint(this.#db))
+    this.#isComplete = true
+  }
+
+  close(): void {
+    closeComplete(this.#db)
+    this.#files.close()
+  }
+
+  #markAsMigrated(): void {
+    this.#db.transaction(() => {
+      this.#db.exec(STAMP)
+      changeFormat(this.#db, { copy: 'migrated' })
+    })()
+    // A waiting proxy reads only the main file.
+    this.checkpoint()
+  }
+
+  #prune(marks: readonly ScopeMark[], floor: Token): number {
+    const deleted = pruneMarks(this.#db, marks, floor)
+    this.#floors = readFloors(this.#db)
+    this.#scopes -= deleted
+    this.#rowsSinceCheckpoint += deleted + 1
+    return deleted
+  }
+
+  /**
+   * Applies the changes in one transaction, with one fsync. If they modify no row, nothing is
+   * written, except that an empty commit writes the stamp.
+   */
+  #commit(changes: Changes): readonly RaisedTuple[] {
+    const scopes = this.#scopes
+    this.#sql.begin.run()
+    try {
+      const raised = this.#change(changes)
+      this.#sql.commit.run()
+      if (changes.evicts.length > 0) {
+        this.#hasLeftBehind = this.#sql.anyLeftBehind.get() !== undefined
+      }
+      return raised
+    } catch (error) {
+      this.#scopes = scopes
+      // If the disk is full or fails, SQLite has rolled back by itself.
+      if (this.#db.inTransaction) this.#sql.rollback.run()
+      throw error
+    }
+  }
+
+  #change(changes: Changes): readonly RaisedTuple[] {
+    const { about, evicts, evictsSelf, presenceDeletes, returns, raises, leaseDeletes, leasePuts } =
+      changes
+    const rows =
+      presenceDeletes.length +
+      returns.length +
+      raises.length +
+      leaseDeletes.length +
+      leasePuts.length
+    this.#rowsSinceCheckpoint += rows + 1
+    const changedRows = this.#sql.changedRows.get()
+    if (about !== undefined) this.#sql.setAbout.run(about)
+    for (const runs of changes.peerMetadata ?? []) this.#sql.setEarlierAbout.run(runs)
+    for (const id of evicts) this.#sql.evict.run(id)
+    if (evicts.length > 0) this.#sql.clearLeftBehind.run()
+    for (const scope of presenceDeletes) this.#sql.deletePresence.run(scope)
+    for (const { scope, by } of returns) this.#sql.returnToken.run(scope, by)
+    const raised = raises.map((raise) => this.#raise(raise))
+    for (const lease of leasePuts) this.#putLease(lease)
+    for (const { scope, token } of leaseDeletes)
+      this.#sql.deleteLease.run(scope, ...tokenColumns(token))
+    if (evictsSelf) {
+      this.#sql.deleteAllPresences.run()
+      this.#sql.forgetUnfenced.run()
+      this.#sql.recordStop.run()
+    }
+    // An empty commit writes the stamp too, because it serves to test the disk.
+    if (rows === 0 || this.#sql.changedRows.get() !== changedRows) this.#sql.stamp.run()
+    return raised
+  }
+
+  #raise([scope, to, hasOlder, rises, spentBy, by]: RaiseTuple): RaisedTuple {
+    const row = this.#sql.find.get(scope)
+    const stored = row && joinToken(row[0], row[1])
+    // No stored mark is below the floor of a resume.
+    const from = stored ?? this.#floors.floor
+    const lease = typeof to === 'bigint' ? undefined : to
+    const token = typeof to === 'bigint' ? to : this.#issue(scope, stored, to)
+    if (token === undefined) return [undefined, undefined, false, false]
+    if (stored === undefined && mayBePruned(token, this.#floors)) {
+      const mark = impliedMark(token, this.#floors)
+      return [mark, mark, false, false, true]
+    }
+    if (from === undefined ? !rises : token < from || (token > from && !rises)) {
+      const mark = stored ?? impliedMark(token, this.#floors)
+      return [mark, mark, false, false]
+    }
+    const presence = hasOlder ? OLDER_TOO : OF_THE_MARK
+    let spent = false
+    if (row !== undefined && token === from) {
+      const [, , wasPresent, spender] = row
+      spent = spender !== null && spender !== spentBy
+      const isSpending = spender === null && spentBy !== undefined
+      if (presence !== wasPresent || isSpending) {
+        this.#sql.join.run(presence, spender ?? spentBy ?? null, scope)
+      }
+    } else {
+      if (row?.[4] === 1n && !isGrant(by)) {
+        this.#sql.recordGrant.run({ scope, generation: row[0], number: row[1] })
+      }
+      const { generation, number } = splitToken(token)
+      const now = Date.now()
+      // The floor of a resume already counted as the mark, so a raise to it records no `raised_by`.
+      const raiser = token === from ? null : (by ?? null)
+      this.#sql.rise.run(scope, generation, number, now, presence, spentBy ?? null, raiser)
+      if (stored === undefined) this.#scopes += 1
+    }
+    if (lease !== undefined) {
+      const now = Date.now()
+      this.#putLease({ ...lease, scope, token, grantedAt: now, renewedAt: now })
+    }
+    return [token, from, this.#hasLeftBehind && this.#isLeftBehind(scope, token), spent]
+  }
+
+  /** The token of a new lease, or undefined if the scope has used up its tokens. */
+  #issue(scope: string, mark: Token | undefined, { id }: LeaseTerms): Token | undefined {
+    if (mark === undefined) return firstToken(this.#floors)
+    const isIssued = this.#sql.findLease.get(scope, id, ...tokenColumns(mark)) !== undefined
+    return isIssued ? mark : nextToken(mark)
+  }
+
+  #putLease(lease: LeaseRow): void {
+    this.#sql.putLease.run({ ...lease, ...splitToken(lease.token) })
+  }
+
+  /** Whether an earlier run may have left writes in flight that are older than `token`. */
+  #isLeftBehind(scope: string, token: Token): boolean {
+    const oldest = this.#sql.leftBehind.get(scope)
+    return oldest !== undefined && joinToken(...oldest) < token
+  }
+}
