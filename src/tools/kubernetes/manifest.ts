@@ -7,17 +7,11 @@
 import { unique } from '../../base/lists.ts'
 import { findBypasses, withChanges } from './audit/bypasses.ts'
 import type { AuditFinding } from './audit/finding.ts'
-import {
-  Cluster,
-  isFenced,
-  isOpen,
-  labels,
-  relate,
-  targetOf,
-  type NetworkPolicy,
-  type Relations,
-  type Service,
-} from './audit/cluster.ts'
+import { Cluster } from './audit/cluster.ts'
+import { isFenced, labels } from './audit/subject.ts'
+import { isOpen, targetOf } from './audit/ports.ts'
+import { relate, type Relations } from './audit/relations.ts'
+import type { NetworkPolicy, Service } from './audit/schemas.ts'
 import { formatDoubt } from './audit/doubts.ts'
 import { fixEgress, fixPolicy, fixService, type PolicyChange } from './audit/fixes.ts'
 import { findDoubts } from './audit/relation-doubts.ts'

@@ -3,26 +3,11 @@
  */
 import { unique } from '../../../base/lists.ts'
 import { checkCanary } from './canary.ts'
-import {
-  admits,
-  isFenced,
-  isOpen,
-  labels,
-  allowsIngress,
-  matches,
-  portsOf,
-  relate,
-  resolvePort,
-  targetOf,
-  type EndpointSlice,
-  type Fenced,
-  type NetworkPolicy,
-  type Objects,
-  type Relations,
-  type Scaler,
-  type Service,
-  type Subject,
-} from './cluster.ts'
+import { admits, isOpen, allowsIngress, portsOf, resolvePort, targetOf } from './ports.ts'
+import { isFenced, labels, type Fenced, type Subject } from './subject.ts'
+import { matches, relate, type Relations } from './relations.ts'
+import type { EndpointSlice, NetworkPolicy, Scaler, Service } from './schemas.ts'
+import type { Objects } from './cluster.ts'
 import type { Path } from '../model/jsonpatch.ts'
 import type { AuditFinding } from './finding.ts'
 import { fixEgress, fixPolicy, fixService, type EgressChange, type PolicyChange } from './fixes.ts'

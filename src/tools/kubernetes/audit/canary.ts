@@ -5,7 +5,10 @@
  * count here, because Flagger gives its Pods another label, which a policy can miss.
  */
 import type { AuditFinding } from './finding.ts'
-import { resolvePort, targetOf, type Borrower, type CanaryService, type Fenced } from './cluster.ts'
+import { resolvePort, targetOf } from './ports.ts'
+import type { Borrower } from './cluster.ts'
+import type { CanaryService } from './schemas.ts'
+import type { Fenced } from './subject.ts'
 import { describeForwarder, findForwarder } from './forwarders.ts'
 
 export function checkCanary(canary: Borrower, fenced: readonly Fenced[]): AuditFinding[] {

@@ -6,22 +6,10 @@
  * Service with that number as its targetPort bypasses the fence.
  */
 import { isDeepStrictEqual } from 'node:util'
-import {
-  covers,
-  isFenced,
-  labels,
-  portsOf,
-  resolvePort,
-  targetOf,
-  type EgressRule,
-  type Fenced,
-  type NetworkPolicy,
-  type PolicyPort,
-  type Relations,
-  type Rule,
-  type Service,
-  type Subject,
-} from './cluster.ts'
+import { covers, portsOf, resolvePort, targetOf } from './ports.ts'
+import { isFenced, labels, type Fenced, type Subject } from './subject.ts'
+import type { EgressRule, NetworkPolicy, PolicyPort, Rule, Service } from './schemas.ts'
+import type { Relations } from './relations.ts'
 import type { Path } from '../model/jsonpatch.ts'
 import { isTcp } from '../model/pod.ts'
 

@@ -1,6 +1,7 @@
 /** Finds the neighbour (neighbours.ts) that listens on a port of a fenced Pod. Pure. */
 import { namesMonitoring } from '../inject/protocol.ts'
-import { portsOf, resolvePort, type Fenced } from './cluster.ts'
+import { portsOf, resolvePort } from './ports.ts'
+import type { Fenced } from './subject.ts'
 import { isForMetrics, type Neighbour } from './neighbours.ts'
 
 /** The neighbours that may serve an API on the port. `alias` is the port's name in the Service. */

@@ -2,21 +2,11 @@
 import { isTcp, type Port } from '../model/pod.ts'
 import { findBypasses, isBypassPort } from './bypasses.ts'
 import type { AuditFinding } from './finding.ts'
-import {
-  isFenced,
-  isOpen,
-  labels,
-  relate,
-  resolvePort,
-  targetOf,
-  type Borrower,
-  type Cluster,
-  type Fenced,
-  type Objects,
-  type Read,
-  type Service,
-  type Subject,
-} from './cluster.ts'
+import { isFenced, labels, type Fenced, type Subject } from './subject.ts'
+import { isOpen, resolvePort, targetOf } from './ports.ts'
+import { relate } from './relations.ts'
+import type { Borrower, Cluster, Objects } from './cluster.ts'
+import type { Read, Service } from './schemas.ts'
 import { ONE_POD, type Doubt } from './doubts.ts'
 import { describeForwarder, isUnclaimed, neighboursAt } from './forwarders.ts'
 

@@ -6,17 +6,10 @@ import { unique } from '../../../base/lists.ts'
 import { isOtherSidecar } from '../inject/mesh.ts'
 import { SIDECAR } from '../inject/sidecar.ts'
 import { isTcp, runningContainers } from '../model/pod.ts'
-import {
-  isFenced,
-  isOpen,
-  labels,
-  portsOf,
-  relate,
-  targetOf,
-  type Fenced,
-  type Objects,
-  type Subject,
-} from './cluster.ts'
+import { isFenced, labels, type Fenced, type Subject } from './subject.ts'
+import { isOpen, portsOf, targetOf } from './ports.ts'
+import { relate } from './relations.ts'
+import type { Objects } from './cluster.ts'
 
 /** Returns one line for each group of Pods that have the same unjudged ports. */
 export function describeUnjudgedPorts(cluster: Objects): string[] {
