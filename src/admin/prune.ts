@@ -4,7 +4,6 @@ import { parseToken } from '../model/token.ts'
 import { NEEDS_BELOW, type PruneProgress, type PruneRequest } from '../stores/prune.ts'
 import { StoreError } from '../core/store/store.ts'
 import type { AdminDependencies } from './dependencies.ts'
-import { completed, type Invocation } from './queries/launch.ts'
 import { createHistories } from './queries/uses.ts'
 import type { Problem } from '../explain/views.ts'
 
@@ -20,22 +19,18 @@ export type PruneLine = PruneProgress | { readonly done: boolean } | { readonly 
 
 /** Returns the lines of the response, or why nothing is pruned. */
 export function startPrune(dependencies: AdminDependencies, body: PruneBody): Readable | Problem {
-  const { pruner, config, invocation } = dependencies
+  const { pruner, config } = dependencies
   const hasLeases = config().leases !== undefined
-  if (body.below === undefined)
-    return hasLeases ? streamPrune(pruner.run(body, body.by), invocation) : NO_BELOW
+  if (body.below === undefined) return hasLeases ? streamPrune(pruner.run(body, body.by)) : NO_BELOW
   const below = parseToken(body.below)
   if (below === undefined) return NO_TOKEN
   if (hasLeases) return HAS_LEASES
   const external = { below, histories: createHistories(dependencies) }
-  return streamPrune(pruner.run({ ...body, external }, body.by), invocation)
+  return streamPrune(pruner.run({ ...body, external }, body.by))
 }
 
 /** Streams a prune as lines of JSON. It stops when the client disconnects. */
-function streamPrune(
-  pruning: AsyncGenerator<PruneProgress>,
-  invocation: Invocation | undefined,
-): Readable {
+function streamPrune(pruning: AsyncGenerator<PruneProgress>): Readable {
   const format = (line: PruneLine) => `${JSON.stringify(line)}\n`
   async function* lines(): AsyncGenerator<string> {
     try {
@@ -43,7 +38,7 @@ function streamPrune(
       yield format({ done: true })
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
-      yield format({ error: completed(error.message, invocation) })
+      yield format({ error: error.message })
     }
   }
   return Readable.from(lines())

@@ -5,11 +5,15 @@
  * A fact has at most 25 words, and any other text at most 30. So a new caution becomes a note, a
  * step or a case, and never one more clause.
  */
+import { showLine, type Command, type Line } from './command.ts'
 
 export interface Step {
   readonly text: string
-  /** What to type. It works as printed, except for placeholders such as N and FILE. */
-  readonly command?: string
+  /**
+   * What to type, or to put into a file. It works as printed, except for placeholders such as N and
+   * FILE.
+   */
+  readonly command?: Command | string | undefined
 }
 
 export interface Case {
@@ -29,7 +33,7 @@ export interface Explanation extends Procedure {
   /** Details and cautions. They come before the steps. */
   readonly notes?: readonly string[]
   /** The fact with its remedy, for an error that a running proxy logs or sends to a client. */
-  readonly oneLine?: string
+  readonly oneLine?: Line
 }
 
 /** An error that an operator can correct. Its `message` is always one line. */
@@ -38,7 +42,7 @@ export class ExplainedError extends Error {
 
   constructor(why: string | Explanation, options?: ErrorOptions) {
     const explanation = typeof why === 'string' ? { fact: why } : why
-    super(explanation.oneLine ?? explanation.fact, options)
+    super(showLine(explanation.oneLine ?? [explanation.fact]), options)
     this.explanation = explanation
   }
 }

@@ -6,21 +6,14 @@ import pino, { type DestinationStream, type Logger } from 'pino'
  */
 export type Log = Logger
 
-/** Rewrites the message of a log line, and the message of the error in that line. */
-export type Rewrite = (message: string) => string
-
-export function createLog(
-  level: string,
-  destination: DestinationStream,
-  rewrite: Rewrite = (message) => message,
-): Log {
+export function createLog(level: string, destination: DestinationStream): Log {
   return pino(
     {
       level,
       base: null,
       timestamp: times(),
       formatters: { level: (label) => ({ level: label }) },
-      serializers: { msg: rewrite, err: (error: unknown) => describe(error, rewrite) },
+      serializers: { err: describe },
     },
     destination,
   )
@@ -59,10 +52,7 @@ const MAX_UNREAD = 16 * 1024 * 1024
  * If the log cannot be written (its reader is gone or hangs, or the disk is full), lines are
  * dropped and the proxy keeps running.
  */
-export function stdoutLog(
-  level: string,
-  rewrite?: Rewrite,
-): { log: Log; flush: () => Promise<void> } {
+export function stdoutLog(level: string): { log: Log; flush: () => Promise<void> } {
   // Accessing `process.stdout` makes Node open it, which puts a pipe into non-blocking mode. If
   // nobody read a blocking pipe, a write would hold its thread forever and keep the process from
   // exiting.
@@ -102,12 +92,12 @@ export function stdoutLog(
         resolve()
       })
     })
-  return { log: createLog(level, lines, rewrite), flush }
+  return { log: createLog(level, lines), flush }
 }
 
 /** An error as the log shows it: its message and its code, without the stack. */
-function describe(error: unknown, rewrite: Rewrite): unknown {
+function describe(error: unknown): unknown {
   if (!(error instanceof Error)) return error
   const code = 'code' in error ? error.code : undefined
-  return { type: error.name, message: rewrite(error.message), code }
+  return { type: error.name, message: error.message, code }
 }

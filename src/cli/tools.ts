@@ -5,13 +5,14 @@ import { addPruneCommand } from './commands/prune.ts'
 import { addResetCommand } from './commands/reset.ts'
 import type { RunningWebhook } from '../tools/kubernetes/webhook.ts'
 import { addRestoreCommand, addStoreCommand, type StoreHost } from './commands/store.ts'
+import type { Place } from '../base/command.ts'
 import type { Explanation } from '../base/explanation.ts'
 import { tuneV8 } from '../base/v8.ts'
 import { version } from '../base/version.ts'
 import type { ExplainingHost, Host } from './host.ts'
 import { openLog } from './log.ts'
 import { showExplanation } from './output/explanation.ts'
-import { completeCommands, type Place } from './place.ts'
+import { placeOf } from './place.ts'
 import { loadStoreSettings } from './settings.ts'
 
 export function addToolCommands(program: Command, host: Host): void {
@@ -33,8 +34,8 @@ export function addToolCommands(program: Command, host: Host): void {
     serve: (start) => serveInjector(host, start),
   })
   let place: Place = {}
-  program.hook('preAction', (_, command) => void (place = command.opts()))
-  const show = (message: string | Explanation) => completeCommands(showExplanation(message), place)
+  program.hook('preAction', (_, command) => void (place = placeOf(command.opts())))
+  const show = (message: string | Explanation) => showExplanation(message, place)
   const completing: ExplainingHost = {
     ...host,
     say: (message) => say(show(message)),

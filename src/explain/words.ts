@@ -2,6 +2,7 @@
  * Formats names, times, numbers and lists for the page and the commands. Names are untrusted client
  * input.
  */
+import type { Command } from '../base/command.ts'
 import { unique } from '../base/lists.ts'
 import { quoted } from '../base/shell.ts'
 import { capitalized, HIDDEN, PILED_UP } from '../base/text.ts'
@@ -163,7 +164,7 @@ export function thousands(count: number): string {
 }
 
 /** Builds a command for a scope. It is safe to paste into a shell, whatever the scope contains. */
-export function command(verb: string, scope: string, ...others: readonly string[]): string {
+export function command(name: string, scope: string, ...others: readonly string[]): Command {
   const words = [scope, ...others].map(quoted).join(' ')
-  return `fencing-proxy ${verb} ${scope.startsWith('-') ? '-- ' : ''}${words}`
+  return { name, rest: scope.startsWith('-') ? `-- ${words}` : words }
 }

@@ -1,6 +1,6 @@
 /** What to do about a copy in the store's place. The start message, the log and `status` share it. */
 import type { Case } from '../base/explanation.ts'
-import { generationSteps } from './no-store-advice.ts'
+import { generationSteps, RESUME } from './no-store-advice.ts'
 
 /** A file that has the marks of a store, but may lack newer ones: a backup, or a migration's source. */
 export type CopyKind = 'backup' | 'migrated'
@@ -11,24 +11,17 @@ export const WHY_NO_COPY: Readonly<Record<CopyKind, string>> = {
     'It lacks the marks that have risen in the shared store since, so stale writes could pass.',
 }
 
-/**
- * @param commandOf returns the command line of a subcommand, with the flags that select the store
- * @param file the path of the copy as a word of a command, or a placeholder
- */
-export function copyCases(
-  kind: CopyKind,
-  commandOf: (name: string) => string,
-  file: string,
-): Case[] {
+/** `file` is the path of the copy as a word of a command, or a placeholder. */
+export function copyCases(kind: CopyKind, file: string): Case[] {
   const useAsItIs = {
     text: "In the proxy's directory and environment, make that file the store. A running proxy opens it by itself:",
-    command: `${commandOf('restore')} ${file} --current`,
+    command: { name: 'restore', rest: `${file} --current` },
   }
   const lockOut = [
     ...generationSteps(),
     {
       text: "In the proxy's directory and environment, lock old owners out. A running proxy then opens the store:",
-      command: `${commandOf('store resume')} --generation N`,
+      command: RESUME,
     },
   ]
   if (kind === 'backup') {

@@ -1,22 +1,37 @@
 /** What to do about a proxy without a store. The start message, the log and `status` share it. */
+import type { Command, Line } from '../base/command.ts'
 import type { Case, Step } from '../base/explanation.ts'
 
 export const WHY_NO_STORE =
   'A first start and a lost store look the same, and a new store would let stale writes pass.'
 
-/** For the log, where an entry is one line. */
-export const NO_STORE_REMEDY =
-  'If this API has never been fenced, run "fencing-proxy store init". If its current store is elsewhere, correct the setting or mount the volume, and restart the proxy. If the store is lost, run "fencing-proxy store resume --generation N", with N above the generation of every token so far'
+const INIT: Command = { name: 'store init' }
 
-/** `commandOf` returns the command line of a subcommand, with the flags that select the store. */
-export function noStoreCases(commandOf: (name: string) => string): Case[] {
+export const RESUME: Command = { name: 'store resume', rest: '--generation N' }
+
+/** Ends a sentence that begins with "run". */
+export const RESUME_IN_LINE: Line = [
+  '"',
+  RESUME,
+  '", with N above the generation of every token so far',
+]
+
+/** For the log, where an entry is one line. */
+export const NO_STORE_REMEDY: Line = [
+  'If this API has never been fenced, run "',
+  INIT,
+  '". If its current store is elsewhere, correct the setting or mount the volume, and restart the proxy. If the store is lost, run ',
+  ...RESUME_IN_LINE,
+]
+
+export function noStoreCases(): Case[] {
   return [
     {
       condition: 'If this API has never been fenced',
       steps: [
         {
           text: "Create the store, in the proxy's directory and environment. A running proxy finds it by itself:",
-          command: commandOf('store init'),
+          command: INIT,
         },
       ],
     },
@@ -30,7 +45,7 @@ export function noStoreCases(commandOf: (name: string) => string): Case[] {
         ...generationSteps(),
         {
           text: "In the proxy's directory and environment, create a store that locks old owners out:",
-          command: `${commandOf('store resume')} --generation N`,
+          command: RESUME,
         },
       ],
     },

@@ -1,7 +1,7 @@
 import { createContext, type ComponentChildren } from 'preact'
 import { useContext, useState } from 'preact/hooks'
+import { commandLine, type Command as Suggested } from '../base/command.ts'
 import type { Case, Procedure } from '../base/explanation.ts'
-import { withPlace } from '../explain/place.ts'
 import type { Advice } from '../explain/remedies/advice.ts'
 import { readable } from '../explain/words.ts'
 import { splitAction, type Steps } from './steps.ts'
@@ -39,11 +39,11 @@ export function Earlier({ children }: { children: ComponentChildren }) {
 export function AdviceList({ advice }: { advice: readonly Advice[] }) {
   return (
     <ol>
-      {advice.map(({ what, why, command, procedure }, i) => (
-        <li key={`${i} ${command}`}>
-          <Step what={what} /> <span>{why}</span>
+      {advice.map(({ text, why, command, ...procedure }, i) => (
+        <li key={`${i} ${commandLine(command ?? '')}`}>
+          <Step text={text} /> <span>{why}</span>
           {command !== undefined && <Command command={command} />}
-          {procedure !== undefined && <StepsAndCases {...procedure} />}
+          <StepsAndCases {...procedure} />
         </li>
       ))}
     </ol>
@@ -51,6 +51,7 @@ export function AdviceList({ advice }: { advice: readonly Advice[] }) {
 }
 
 function StepsAndCases({ steps = [], cases = [] }: Procedure) {
+  if (steps.length + cases.length === 0) return null
   return (
     <div class="procedure">
       {steps.length > 0 && <NumberedSteps steps={steps} first={1} />}
@@ -80,8 +81,8 @@ function NumberedSteps({ steps, first }: { steps: Case['steps']; first: number }
 }
 
 /** Shows the action in bold. The text around it states risks, so it is not dimmed as `why` is. */
-function Step({ what }: { what: string }) {
-  const { before, action, after } = splitAction(what)
+function Step({ text }: { text: string }) {
+  const { before, action, after } = splitAction(text)
   return (
     <>
       {before}
@@ -91,8 +92,9 @@ function Step({ what }: { what: string }) {
   )
 }
 
-export function Command({ command }: { command: string }) {
-  const text = withPlace(command, useContext(Place))
+export function Command({ command }: { command: Suggested | string }) {
+  const flags = useContext(Place)
+  const text = commandLine(command, { proxy: flags, store: flags })
   const [copied, setCopied] = useState(false)
   const copy = async () => {
     try {

@@ -52,8 +52,8 @@ export function remainingSteps(
 function without(advice: readonly Advice[], printed: readonly Advice[]): Advice[] {
   if (advice.length === 0) return []
   const remedy = firstRemedy(advice)
-  const isPrinted = remedy.some(({ what, key }) =>
-    printed.some((step) => step.what === what || (key !== undefined && step.key === key)),
+  const isPrinted = remedy.some(({ text, key }) =>
+    printed.some((step) => step.text === text || (key !== undefined && step.key === key)),
   )
   return [...(isPrinted ? [] : remedy), ...without(advice.slice(remedy.length), printed)]
 }
@@ -62,10 +62,10 @@ function without(advice: readonly Advice[], printed: readonly Advice[]): Advice[
  * The action is the first sentence that is not a question. It includes its condition, such as "Only
  * if …".
  */
-export function splitAction(what: string): { before: string; action: string; after: string } {
-  const sentences = what.split(/(?<=[.?] )/)
+export function splitAction(text: string): { before: string; action: string; after: string } {
+  const sentences = text.split(/(?<=[.?] )/)
   const index = sentences.findIndex((sentence) => !sentence.endsWith('? '))
   const before = sentences.slice(0, index).join('')
   const action = (sentences[index] ?? '').trimEnd()
-  return { before, action, after: what.slice(before.length + action.length) }
+  return { before, action, after: text.slice(before.length + action.length) }
 }

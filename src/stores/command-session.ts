@@ -46,7 +46,7 @@ export const FINISH_MIGRATION: Explanation = {
       steps: [
         {
           text: 'Repeat it with that same file:',
-          command: 'fencing-proxy store migrate --from FILE',
+          command: { name: 'store migrate', rest: '--from FILE' },
         },
       ],
     },

@@ -1,6 +1,6 @@
 /** How old owners are locked out after a loss of marks, with any store. */
 import type { Explanation, Step } from '../base/explanation.ts'
-import { generationSteps } from '../model/no-store-advice.ts'
+import { generationSteps, RESUME } from '../model/no-store-advice.ts'
 import { STOP_REPLICAS } from '../model/stop-advice.ts'
 import { joinToken, splitToken, type Token } from '../model/token.ts'
 import { StoreError } from '../core/store/store.ts'
@@ -44,8 +44,6 @@ export function refuseUsedGeneration(generation: bigint, known: KnownTokens): vo
   })
 }
 
-const RESUME = 'fencing-proxy store resume --generation N'
-
 /** An earlier step must keep the proxies stopped. */
 export function lockOutSteps(who: 'the proxy' | 'the replicas'): Step[] {
   return [
@@ -62,7 +60,7 @@ export function startAfterLockOut(who: 'the proxy' | 'the replicas'): Step {
 
 export const LOCK_OUT_WITH_BACKUP: Step = {
   text: "If you have a backup FILE, restore it and lock old owners out, in the proxy's directory and environment:",
-  command: 'fencing-proxy restore FILE --generation N',
+  command: { name: 'restore', rest: 'FILE --generation N' },
 }
 
 export const LOCK_OUT_WITHOUT_BACKUP: Step = {
@@ -77,5 +75,5 @@ export const LOCK_OUT_AT_REPLICAS: readonly Step[] = [
 
 export function advisesLockOut({ steps = [], cases = [] }: Explanation): boolean {
   const all = [...steps, ...cases.flatMap((each) => each.steps)]
-  return all.some(({ command }) => command === RESUME)
+  return all.some(({ command }) => typeof command === 'object' && command.name === RESUME.name)
 }

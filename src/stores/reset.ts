@@ -77,7 +77,7 @@ async function checkReset(store: Store, request: ResetRequest): Promise<StoredMa
       steps: [
         {
           text: 'Name the scope exactly as this command lists it, while a proxy runs:',
-          command: 'fencing-proxy scopes',
+          command: { name: 'scopes' },
         },
       ],
     })

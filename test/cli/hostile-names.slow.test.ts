@@ -59,14 +59,7 @@ function printed(view: ScopeView, screen: Screen): string[] {
     scopeTable(screen)([view, view], NOW),
     stuckTable([situation], screen),
     historyTable(screen, true)(historyLinesOf(view.history), NOW),
-    showDiagnosis(
-      view,
-      diagnosis,
-      { statements: [], advice: diagnosis.advice },
-      (command) => command,
-      screen,
-      NOW,
-    ),
+    showDiagnosis(view, diagnosis, { statements: [], advice: diagnosis.advice }, {}, screen, NOW),
   ]
 }
 

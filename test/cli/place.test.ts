@@ -1,37 +1,39 @@
 import assert from 'node:assert/strict'
+import { resolve } from 'node:path'
 import { test } from 'node:test'
-import { completeCommands } from '../../src/cli/place.ts'
+import { commandLine, showLine } from '../../src/base/command.ts'
+import { placeOf } from '../../src/cli/place.ts'
 
-const PLACE = { config: '/etc/$&.yaml', data: '/data' }
+const PLACE = placeOf({ config: '/etc/$&.yaml', data: '/data' })
 const CONFIG = "--config '/etc/$&.yaml'"
 
 test('each command gets the flags that it needs, and takes', () => {
   for (const [name, rest, flags] of [
-    ['status', '', '--data /data'],
-    ['backup', ' FILE', '--data /data'],
-    ['restore', ' FILE', `${CONFIG} --data /data`],
-    ['store resume', ' --generation N', `${CONFIG} --data /data`],
-    ['store migrate', ' --from FILE', CONFIG],
-    ['store schema', '', CONFIG],
-  ]) {
-    const completed = completeCommands(`run "fencing-proxy ${name}${rest}"`, PLACE)
-    assert.equal(completed, `run "fencing-proxy ${name} ${flags}${rest}"`)
+    ['status', '--verbose', `${CONFIG} --data /data`],
+    ['restore', 'FILE', `${CONFIG} --data /data`],
+    ['store resume', '--generation N', `${CONFIG} --data /data`],
+    ['store migrate', '--from FILE', CONFIG],
+    ['store schema', '--role ROLE', CONFIG],
+  ] as const) {
+    assert.equal(commandLine({ name, rest }, PLACE), `fencing-proxy ${name} ${flags} ${rest}`)
   }
 })
 
-test('a store outside the data directory gets no --data, which would select another', () => {
+test('a command that opens the store gets no flag that only finds the proxy', () => {
+  const place = { proxy: ['--data', '/data'], store: ['--config', '/a.yaml'] }
+  for (const name of ['reset', 'restore', 'store init', 'store resume'])
+    assert.equal(commandLine({ name }, place), `fencing-proxy ${name} --config /a.yaml`)
+  assert.equal(commandLine({ name: 'backup' }, place), 'fencing-proxy backup --data /data')
+})
+
+test('a relative path becomes absolute, so that the command works in any directory', () => {
+  assert.deepEqual(placeOf({ data: 'data' }).proxy, ['--data', resolve('data')])
+})
+
+test('text stays as it is, even if it looks like a command', () => {
+  const line = ['the scope "fencing-proxy status" is listed by ', { name: 'scopes' }]
   assert.equal(
-    completeCommands('fencing-proxy store resume', { ...PLACE, isStoreElsewhere: true }),
-    `fencing-proxy store resume ${CONFIG}`,
+    showLine(line, placeOf({ data: '/data' })),
+    'the scope "fencing-proxy status" is listed by fencing-proxy scopes --data /data',
   )
-})
-
-test('a command that the proxy has completed gets no further flags', () => {
-  const completed = completeCommands('fencing-proxy store resume, then fencing-proxy status', PLACE)
-  assert.equal(completeCommands(completed, { config: '/other.yaml', data: '/other' }), completed)
-})
-
-test('other mentions of the program stay as they are', () => {
-  const text = 'a newer version of fencing-proxy has a file that `fencing-proxy backup` has made'
-  assert.equal(completeCommands(text, PLACE), text)
 })

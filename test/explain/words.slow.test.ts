@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
+import { commandLine } from '../../src/base/command.ts'
 import { command, duration, readable, timeLeft, zonedTime } from '../../src/explain/words.ts'
 import { NOW, clock } from '../support/explain/fixtures.ts'
 
@@ -59,7 +60,7 @@ describe('words', () => {
       '/\u001b[201~\nid\n',
     ]
     for (const scope of scopes) {
-      const script = command('show', scope).replace('fencing-proxy', "printf '%s|'")
+      const script = commandLine(command('show', scope)).replace('fencing-proxy', "printf '%s|'")
       const got = execFileSync('bash', ['-c', script], { encoding: 'utf8' })
       assert.equal(got, `show|${scope}|`)
       assert.doesNotMatch(script, /\p{C}/u)
@@ -72,7 +73,10 @@ describe('words', () => {
     // On many systems this is dash, which knows no $'…'.
     for (const shell of ['sh', 'bash']) {
       for (const scope of scopes) {
-        const script = command('release', scope).replace('fencing-proxy', "printf '%s|'")
+        const script = commandLine(command('release', scope)).replace(
+          'fencing-proxy',
+          "printf '%s|'",
+        )
         const got = execFileSync(shell, ['-c', script], { encoding: 'utf8' })
         assert.doesNotMatch(got, /(?<!echo )ran/, `${shell}: ${script}`)
       }

@@ -58,7 +58,10 @@ describe('a proxy without a store', { concurrency: 2 }, () => {
     assert.equal((await request(proxy.adminPort, { path: '/readyz' })).status, 200)
     await assertCommand(proxy, 'status', 1, /has no store.*store init .*store resume /s)
     await stop(proxy)
-    assert.match(String(proxy.events('store_missing')[0]?.['msg']), /store init .*store resume /)
+    assert.match(
+      String(proxy.events('store_missing')[0]?.['msg']),
+      /store init .*--data .*store resume .*--data /,
+    )
     assert.equal(existsSync(store), false)
   })
 

@@ -1,6 +1,7 @@
 /** Says how the proxy was started, so that advice can print complete commands. */
 import { resolve } from 'node:path'
 import { formatAddress } from '../../base/address.ts'
+import type { Place } from '../../base/command.ts'
 import type { Config } from '../../config/config.ts'
 import { STORE_FILE } from '../../config/volume.ts'
 import { draft } from '../../explain/suggest/draft.ts'
@@ -9,13 +10,13 @@ import type { Launch, RoutesGiven } from '../../explain/views.ts'
 /** What only the command line knows. */
 export interface Invocation extends Pick<Launch, 'serve' | 'file'> {
   readonly given?: Pick<RoutesGiven, 'flag' | 'variable'> | undefined
-  /** Adds `--config` and `--data` to the commands in a message, as in the log. */
-  readonly complete?: ((message: string) => string) | undefined
 }
 
-/** Makes the commands in a store's error or warning work as printed. */
-export function completed(message: string, invocation: Invocation | undefined): string {
-  return invocation?.complete?.(message) ?? message
+/** The flags that the commands in the proxy's own messages need. */
+export function placeOfProxy(invocation: Invocation | undefined, config: Config): Place {
+  if (invocation === undefined) return {}
+  const file = invocation.file && resolve(invocation.file)
+  return { proxy: ['--data', resolve(config.data)], store: storeFlagsOf(file, config) }
 }
 
 export function describeLaunch({ serve, file, given }: Invocation, config: Config): Launch {

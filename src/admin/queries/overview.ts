@@ -28,7 +28,7 @@ import { askAll } from '../peers/client.ts'
 import { troubleOf, reportFailure, reportStore } from '../probes.ts'
 import { MOST_BUSY, type Overview, type ScopeView } from '../../explain/views.ts'
 import { historyOf, withHolders } from './compose.ts'
-import { completed, describeLaunch, type Invocation } from './launch.ts'
+import { describeLaunch } from './launch.ts'
 import { condense, MAX_RECENT } from './recent.ts'
 import { viewScopes } from './scopes.ts'
 
@@ -75,7 +75,7 @@ export async function overviewOf(context: AdminContext): Promise<Overview> {
     now,
     config,
     routes,
-    reports: reports.map((report) => withCompleteCommands(report, invocation)),
+    reports,
     replicas: reported.others,
     sessions: replica.status.otherSessions,
     busy,
@@ -100,7 +100,7 @@ export async function overviewOf(context: AdminContext): Promise<Overview> {
     now: new Date(evidence.now).toISOString(),
     version: version(),
     upstream: formatUpstream(config),
-    ...(trouble !== undefined && { trouble: completed(trouble.text, invocation) }),
+    ...(trouble !== undefined && { trouble: trouble.text }),
     total,
     leases: config.leases !== undefined,
     settings,
@@ -127,22 +127,6 @@ function withTroubles(
 ): ReplicaReport {
   const withStore = { ...report, ...reportStore(ofStore) }
   return withStore.historyTrouble === undefined ? { ...withStore, ...ofHistory } : withStore
-}
-
-/**
- * The report of another replica gets this replica's flags too. They select the same store, and the
- * reader is on this machine.
- */
-function withCompleteCommands(
-  report: ReplicaReport,
-  invocation: Invocation | undefined,
-): ReplicaReport {
-  const conditions = report.conditions.map((one) => ({
-    ...one,
-    cause: completed(one.cause, invocation),
-  }))
-  if (report.storeTrouble === undefined) return { ...report, conditions }
-  return { ...report, conditions, storeTrouble: completed(report.storeTrouble, invocation) }
 }
 
 function isRecent({ until }: HistoryEntry, now: number): boolean {

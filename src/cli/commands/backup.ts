@@ -12,7 +12,7 @@ import { STOP_PROXY, THEN_ITS_STEPS } from '../../model/stop-advice.ts'
 import { findUnexpanded, explainUnexpanded } from '../../config/unexpanded.ts'
 import { CommandError } from '../admin-client.ts'
 
-export const TO_OUTPUT = 'fencing-proxy backup - > FILE'
+export const TO_OUTPUT = { name: 'backup', rest: '- > FILE' }
 
 export interface BackupHost {
   /** Calls `clean` when the process exits. */
@@ -70,7 +70,7 @@ export function describeBackup(file: string, size: number): Explanation {
     {
       text: `Run restore, ${THEN_ITS_STEPS}. It needs the same --config and --data as the proxy, or it can open another store:`,
       // The command gets no derived --data, because that flag overrides store.path.
-      command: `fencing-proxy restore ${quoted(file)} --generation N`,
+      command: { name: 'restore', rest: `${quoted(file)} --generation N` },
     },
   ]
   return {

@@ -1,9 +1,7 @@
 /** Lays out a fact and its numbered steps. Pure. */
+import { commandLine, type Place } from '../../base/command.ts'
 import type { Explanation, Procedure, Step } from '../../base/explanation.ts'
 import { sanitize, sanitizeCommand } from './sanitize.ts'
-
-/** Adds flags to a suggested command, so that it reaches the same proxy. */
-export type Complete = (command: string) => string
 
 /** Returns the lines of `text`, sanitized. `lead` begins the first, and sets the indent of all. */
 type Print = (lead: string, text: string) => string
@@ -11,12 +9,12 @@ type Print = (lead: string, text: string) => string
 const INDENT = '  '
 
 /** Nothing is wrapped, because scripts look for phrases. The result ends without a line break. */
-export function showExplanation(why: string | Explanation, complete?: Complete): string {
+export function showExplanation(why: string | Explanation, place: Place = {}): string {
   if (typeof why === 'string') return sanitize(why)
   const print: Print = (lead, text) => `${lead}${sanitize(text)}\n`
   const { fact, notes = [] } = why
   const lines = [print('', fact), ...notes.map((note) => print(INDENT, note))]
-  return (lines.join('') + showProcedure(why, INDENT, print, complete)).slice(0, -1)
+  return (lines.join('') + showProcedure(why, INDENT, print, place)).slice(0, -1)
 }
 
 /**
@@ -27,14 +25,14 @@ export function showProcedure(
   { steps = [], cases = [] }: Procedure,
   indent: string,
   print: Print,
-  complete: Complete = (command) => command,
+  place: Place,
 ): string {
   const showSteps = (list: readonly Step[], first: number, margin: string) =>
     list.map(({ text, command }, i) => {
       const lead = `${margin}${first + i}. `
       if (command === undefined) return print(lead, text)
       const commandIndent = ' '.repeat(lead.length) + INDENT
-      return `${print(lead, text)}${commandIndent}${sanitizeCommand(complete(command))}\n`
+      return `${print(lead, text)}${commandIndent}${sanitizeCommand(commandLine(command, place))}\n`
     })
   return [
     ...showSteps(steps, 1, indent),

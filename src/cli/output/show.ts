@@ -1,11 +1,11 @@
 /** `fencing-proxy show`: the diagnosis of a scope. Pure. */
+import { commandLine, type Place } from '../../base/command.ts'
 import type { ScopeView, WriteView } from '../../explain/views.ts'
 import type { Diagnosis } from '../../explain/scope/diagnosis.ts'
 import { namesHolder } from '../../explain/scope/entries.ts'
 import { historyLinesOf } from '../../explain/scope/history-lines.ts'
 import { SOMEBODY } from '../../explain/scope/owners.ts'
 import type { ScopeStatus } from '../../explain/status/of-scope.ts'
-import type { Complete } from './explanation.ts'
 import { historyTable } from './history.ts'
 import { paragraph, section, table, type Screen } from './layout.ts'
 import { sanitize } from './sanitize.ts'
@@ -19,7 +19,7 @@ export function showDiagnosis(
   view: ScopeView,
   diagnosis: Diagnosis,
   { statements, advice }: ScopeStatus,
-  complete: Complete,
+  place: Place,
   screen: Screen,
   now: number,
 ): string {
@@ -31,10 +31,10 @@ export function showDiagnosis(
     section('In flight', writeTable(view, view.writes, screen, now), screen),
     section('Waits for older writes', writeTable(view, view.waits, screen, now), screen),
     section('Waits for the lease', askingTable(view, screen, now), screen),
-    section('What happened', historyList(view, complete, screen, now), screen),
+    section('What happened', historyList(view, place, screen, now), screen),
     section('Interrupted writes', interruptedTable(view, screen, now), screen),
     section('Status of the proxy', showStatements(brief, screen, INDENT), screen),
-    section('What to do', showAdvice(advice, complete, screen), screen),
+    section('What to do', showAdvice(advice, place, screen), screen),
   ].join('')
 }
 
@@ -45,12 +45,12 @@ function askingTable({ asking }: ScopeView, screen: Screen, now: number): string
 
 function historyList(
   { scope, history }: ScopeView,
-  complete: Complete,
+  place: Place,
   screen: Screen,
   now: number,
 ): string {
   const lines = historyLinesOf(history)
-  const older = `${INDENT}Older entries: ${sanitize(complete(command('history', scope)))}\n`
+  const older = `${INDENT}Older entries: ${sanitize(commandLine(command('history', scope), place))}\n`
   const newest = historyTable(screen, false, INDENT)(lines.slice(0, RECENT), now)
   return lines.length > RECENT ? newest + older : newest
 }

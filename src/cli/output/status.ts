@@ -1,22 +1,23 @@
 /** `fencing-proxy status`. Pure. */
+import { commandLine, type Place } from '../../base/command.ts'
 import type { Described } from '../../explain/findings/wording.ts'
 import type { Advice } from '../../explain/remedies/advice.ts'
 import type { Statement, Status } from '../../explain/status/status.ts'
 import { NAME_COLUMNS, REFUSAL_COLUMNS, type RouteLines } from '../../explain/status/table.ts'
 import type { Piece } from '../../explain/words.ts'
-import { showProcedure, type Complete } from './explanation.ts'
+import { showProcedure } from './explanation.ts'
 import { paragraph, section, table, type Screen } from './layout.ts'
 import { sanitize } from './sanitize.ts'
 
 const INDENT = '  '
 
-export function showStatus(status: Status, complete: Complete, screen: Screen): string {
+export function showStatus(status: Status, place: Place, screen: Screen): string {
   const { headline, problems, basis, routes, names, notes, advice } = status
   const note = (statement: Statement) =>
     showItem(
       [...wordsOf(statement.title), ...following(statement.text, statement.detail)],
       screen,
-    ) + showAdvice(statement.advice, complete, screen, INDENT + INDENT)
+    ) + showAdvice(statement.advice, place, screen, INDENT + INDENT)
   return [
     showStatements([headline, ...problems], screen),
     paragraph(wordsOf(basis), screen),
@@ -24,7 +25,7 @@ export function showStatus(status: Status, complete: Complete, screen: Screen): 
     ...routes.map((route) => showRoute(route, screen)),
     section('Names in use', table(NAME_COLUMNS, screen, INDENT)(names), screen),
     section('Notes', notes.map(note).join(''), screen),
-    section('What to do', showAdvice(advice, complete, screen), screen),
+    section('What to do', showAdvice(advice, place, screen), screen),
   ].join('')
 }
 
@@ -42,17 +43,17 @@ export function showStatements(
 
 export function showAdvice(
   advice: readonly Advice[],
-  complete: Complete,
+  place: Place,
   screen: Screen,
   indent = INDENT,
 ): string {
   const print = (lead: string, text: string) => showHanging(lead, wordsOf(text), screen)
-  const show = ({ what, why, command, procedure = {} }: Advice) => {
-    const item = showItem([...strongly(what), ...following(why)], screen, indent)
+  const show = ({ text, why, command, ...procedure }: Advice) => {
+    const item = showItem([...strongly(text), ...following(why)], screen, indent)
     // A command is not wrapped, so that it can be copied.
-    const lines = command === undefined ? [] : complete(command).split('\n')
+    const lines = command === undefined ? [] : commandLine(command, place).split('\n')
     const commands = lines.map((line) => `${indent}${INDENT}${sanitize(line)}\n`).join('')
-    return item + commands + showProcedure(procedure, indent + INDENT, print, complete)
+    return item + commands + showProcedure(procedure, indent + INDENT, print, place)
   }
   return advice.map(show).join('')
 }

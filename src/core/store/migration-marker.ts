@@ -20,7 +20,7 @@ export const MARKER_SILENCE_MS = 100 * 365 * 86_400_000
 export const STALLED_MS = 30_000
 
 export const UNFINISHED_MIGRATION =
-  'a migration into this store has not finished, so marks are missing. If it is no longer running, repeat it with the same file: fencing-proxy store migrate --from FILE. If that file is lost, run: fencing-proxy store resume --generation N'
+  'a migration into this store has not finished, so marks are missing. If it is no longer running, repeat it with the same file: fencing-proxy store migrate --from FILE. If that file is lost, run: fencing-proxy store resume --generation N. Give either command the same --config as the proxy'
 
 export async function markerFor(source: Store, sourceKey: Buffer): Promise<Marker> {
   const marks = createHash('sha256')

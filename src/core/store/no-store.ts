@@ -1,6 +1,11 @@
 import { copyCases, WHY_NO_COPY, type CopyKind } from '../../model/copy-advice.ts'
 import type { Explanation } from '../../base/explanation.ts'
-import { NO_STORE_REMEDY, noStoreCases, WHY_NO_STORE } from '../../model/no-store-advice.ts'
+import {
+  NO_STORE_REMEDY,
+  noStoreCases,
+  RESUME_IN_LINE,
+  WHY_NO_STORE,
+} from '../../model/no-store-advice.ts'
 import { quoted } from '../../base/shell.ts'
 import { NoStoreError } from './store.ts'
 
@@ -10,8 +15,8 @@ export function describeNoStore(name: string): Explanation {
   return {
     fact,
     notes: [WHY_NO_STORE],
-    cases: noStoreCases((subcommand) => `fencing-proxy ${subcommand}`),
-    oneLine: `${fact}. ${NO_STORE_REMEDY}`,
+    cases: noStoreCases(),
+    oneLine: [`${fact}. `, ...NO_STORE_REMEDY],
   }
 }
 
@@ -36,7 +41,7 @@ export function describeCopy(copy: CopyKind, path: string): Explanation {
   return {
     fact,
     notes: [WHY_NO_COPY[copy]],
-    cases: copyCases(copy, (subcommand) => `fencing-proxy ${subcommand}`, quoted(path)),
-    oneLine: `${fact}. ${WHY_NO_COPY[copy]} ${remedy} "fencing-proxy store resume --generation N", with N above the generation of every token so far`,
+    cases: copyCases(copy, quoted(path)),
+    oneLine: [`${fact}. ${WHY_NO_COPY[copy]} ${remedy} `, ...RESUME_IN_LINE],
   }
 }

@@ -77,7 +77,7 @@ const OF_NEWER_VERSION: Kind = {
   describe: ({ kind }) => ({
     title: `The proxy reports ${readable(kind)}.`,
     text: 'This version cannot explain it.',
-    advice: [{ what: "Run status with the proxy's own version, or read status --json." }],
+    advice: [{ text: "Run status with the proxy's own version, or read status --json." }],
   }),
 }
 

@@ -1,18 +1,12 @@
-import type { Procedure } from '../../base/explanation.ts'
+import type { Procedure, Step } from '../../base/explanation.ts'
 
-/** One step that an operator can take. */
-export interface Advice {
-  /**
-   * The whole step, including its placeholders and its risk. The short form of `status` prints only
-   * this, `command` and `procedure`.
-   */
-  readonly what: string
+/**
+ * A step in `status`, `show` and the page. Its `text` includes its placeholders and its risk,
+ * because the short form of `status` leaves `why` out. Its own steps and cases are always shown.
+ */
+export interface Advice extends Step, Procedure {
   /** Background, and other choices. */
   readonly why?: string | undefined
-  /** What to type in a terminal, or to put into a file. */
-  readonly command?: string | undefined
-  /** Numbered steps and cases, which are always shown together. */
-  readonly procedure?: Procedure | undefined
   /** Set if this step continues the remedy of the step before it. */
   readonly isNextStep?: true
   /** Set if the advice is to do nothing. Leave it out next to other advice that needs action. */
@@ -25,7 +19,7 @@ export interface Advice {
 export const IN_FULL_STATUS = ' in status --verbose'
 
 export function nothing(why: string): Advice {
-  return { what: 'Nothing.', why, isNothing: true }
+  return { text: 'Nothing.', why, isNothing: true }
 }
 
 /** Makes one remedy of steps that belong together. */

@@ -4,6 +4,7 @@
  */
 import type { Suggestion } from '../findings/finding.ts'
 import type { Launch, RoutesGiven } from '../views.ts'
+import { shellWords } from '../../base/command.ts'
 import { quoted } from '../../base/shell.ts'
 import { readable } from '../words.ts'
 import type { Advice } from './advice.ts'
@@ -31,25 +32,9 @@ export function runCommand({ run }: Launch, scope: string, hasLeases: boolean): 
   return `${shellWords([...run, '--scope', scope])}${token} -- COMMAND {url}`
 }
 
-/**
- * The words after `fencing-proxy` in a command that opens the store itself. Inserts the store's
- * flags after `name`.
- */
-export function storeCommand(
-  launch: Launch | undefined,
-  name: string,
-  ...others: string[]
-): string {
-  return [name, shellWords([...(launch?.storeFlags ?? []), ...others])].join(' ').trim()
-}
-
 /** Completes "make the worker send …". */
 export function nameHeaders({ tokenHeader }: Launch, name: string): string {
   return `the headers "Fencing-Token-Scope: ${readable(name)}" and "${tokenHeader}: TOKEN"`
-}
-
-function shellWords(words: readonly string[]): string {
-  return words.map((word) => (/^--[a-z-]*$/.test(word) ? word : quoted(word))).join(' ')
 }
 
 export const RESTART = 'restart the proxy like this, in the same directory and environment'
@@ -83,7 +68,7 @@ export function adviseChange(change: RouteChange, launch: Launch | undefined): A
   if (patterns.length === routes.length && given?.flag !== '--declare') {
     const all = combine(given?.patterns ?? [], patterns)
     const command = serveCommand(launch, { flag: '--scope', patterns: all })
-    return [{ what: `${lead} ${RESTART}. ${caution}`.trim(), why, command }]
+    return [{ text: `${lead} ${RESTART}. ${caution}`.trim(), why, command }]
   }
 
   const lines = combine(given?.routes ?? [], added).map((route) => `  - ${route}`)
@@ -94,8 +79,8 @@ export function adviseChange(change: RouteChange, launch: Launch | undefined): A
       ? `save this as ${NEW_FILE} in the proxy's directory`
       : `put this in ${readable(file, 200)}, which has no routes yet`
   return [
-    { what: `${lead} ${save}. ${caution}`.trim(), why, command: ['routes:', ...lines].join('\n') },
-    { what: `With that file, ${RESTART}.`, command: restart, isNextStep: true },
+    { text: `${lead} ${save}. ${caution}`.trim(), why, command: ['routes:', ...lines].join('\n') },
+    { text: `With that file, ${RESTART}.`, command: restart, isNextStep: true },
   ]
 }
 
@@ -114,7 +99,7 @@ function editFile(change: RouteChange, file: string): Advice {
       ? `replace the routes in ${file} with this, but keep those with mode: pass before it, and any settle and settleAfter. Then restart the proxy`
       : `add this at the ${place} of routes in ${file}, and reload`
   return {
-    what: `${lead} ${edit}.${asJson} ${cautionOf(change)}`.trim(),
+    text: `${lead} ${edit}.${asJson} ${cautionOf(change)}`.trim(),
     why,
     command: routes.map(({ route }) => `- ${route}`).join('\n'),
   }

@@ -7,7 +7,7 @@ import { mayRejectHost } from '../../http/headers.ts'
 import type { Overview } from '../views.ts'
 import { command, listFirst, readable } from '../words.ts'
 import { IN_FULL_STATUS, inSequence, type Advice } from './advice.ts'
-import { fileWithRoutes, nameHeaders, runCommand, storeCommand } from './commands.ts'
+import { fileWithRoutes, nameHeaders, runCommand } from './commands.ts'
 import type { Case, Step } from '../../base/explanation.ts'
 import { copyCases, WHY_NO_COPY, type CopyKind } from '../../model/copy-advice.ts'
 import { noStoreCases, WHY_NO_STORE } from '../../model/no-store-advice.ts'
@@ -52,7 +52,7 @@ export function remedyFor(cause: string, context: Context = {}): Advice[] {
   const declares = routes.some(({ declare }) => declare !== undefined)
   const hasWorked = routes.some(({ lastSuccessAt }) => lastSuccessAt !== undefined)
   const remedy = REMEDIES.get(Number(cause) > 0 ? causeOfStatus(Number(cause)) : cause)
-  if (remedy === undefined) return [{ what: `Read the responses that ${who} gets.` }]
+  if (remedy === undefined) return [{ text: `Read the responses that ${who} gets.` }]
   const values = {
     who,
     request,
@@ -92,25 +92,25 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
     inSequence([
       sendToken(facts),
       {
-        what: 'If a client only reads, or never changes data that a lock protects, point it at the API directly instead.',
+        text: 'If a client only reads, or never changes data that a lock protects, point it at the API directly instead.',
         why: 'With a lock, it would have to wait while a job runs. If it cannot reach the API, see "Writers that need no fence" in the manual.',
       },
     ]),
   malformed: ({ who }) => [
     {
-      what: `${ifStill(who, 'send')} a malformed token, make the job send its lock's token unchanged, in one header.`,
+      text: `${ifStill(who, 'send')} a malformed token, make the job send its lock's token unchanged, in one header.`,
       why: 'A token begins with a decimal number, and must not be above token.max. Raise that only if your lock service counts this high.',
     },
   ],
   unissued: ({ who, patterns }) => [
     {
-      what: `${ifStill(who, 'send')} a token that this proxy has not issued, make the job lease the ${patterns ? 'name' : 'scope'} that it writes under, and send that lease's whole token.`,
+      text: `${ifStill(who, 'send')} a token that this proxy has not issued, make the job lease the ${patterns ? 'name' : 'scope'} that it writes under, and send that lease's whole token.`,
       why: 'A token is valid for one scope, and includes the seal after the ~. For tokens from another lock service, run the proxy without leases.',
     },
   ],
   forbidden: ({ who }) => [
     {
-      what: `If ${who} should have access, check its key or certificate, and its scopes in the setting clients.`,
+      text: `If ${who} should have access, check its key or certificate, and its scopes in the setting clients.`,
     },
   ],
   ambiguous: fitRoutes,
@@ -119,7 +119,7 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
     if (patterns === undefined) return fitRoutes(facts)
     return [
       {
-        what: `${ifStill(who, 'send')} no allowed name, make the job send one in the header Fencing-Token-Scope. ${nameAllowed(patterns)} ${allowName(launch)}`,
+        text: `${ifStill(who, 'send')} no allowed name, make the job send one in the header Fencing-Token-Scope. ${nameAllowed(patterns)} ${allowName(launch)}`,
         why: CHECK_SPELLING,
       },
     ]
@@ -127,31 +127,31 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
   unknown_name: ({ launch, declares }) => [
     declares
       ? {
-          what: `If a name is misspelt, correct it in its job. ${allowName(launch)}`,
+          text: `If a name is misspelt, correct it in its job. ${allowName(launch)}`,
           why: CHECK_SPELLING,
         }
-      : { what: 'Make the job ask for the scope of one of the routes.' },
+      : { text: 'Make the job ask for the scope of one of the routes.' },
   ],
   unlisted: () => [
     {
-      what: 'Check whether these requests are yours. The log has their senders, as write_refused, lease_refused or request_refused.',
+      text: 'Check whether these requests are yours. The log has their senders, as write_refused, lease_refused or request_refused.',
     },
   ],
   other_scope: ({ who }) => [
     {
-      what: `Find the other scope that has refused the write of ${who}.`,
+      text: `Find the other scope that has refused the write of ${who}.`,
       why: 'A write passes in all of its scopes or in none.',
-      command: 'fencing-proxy history --since 1h',
+      command: { name: 'history', rest: '--since 1h' },
     },
   ],
   unmatched: ({ who }) => [
     {
-      what: `If the writes of ${who} are yours, correct their URL, or add a route: see "Notes"${IN_FULL_STATUS}. ${KEEP_SCOPES}`,
+      text: `If the writes of ${who} are yours, correct their URL, or add a route: see "Notes"${IN_FULL_STATUS}. ${KEEP_SCOPES}`,
     },
   ],
   repeated: ({ who }) => [
     {
-      what: `${ifStill(who, 'reuse')} tokens, make the job use a new one for each write.`,
+      text: `${ifStill(who, 'reuse')} tokens, make the job use a new one for each write.`,
       why: 'The route has repeat: once. If one owner writes several times, remove that.',
     },
   ],
@@ -159,18 +159,18 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
   superseded: findOldOwner,
   invalid: () => [
     {
-      what: 'Correct the invalid requests that have a token.',
+      text: 'Correct the invalid requests that have a token.',
       why: 'No mode lets them pass. The log has each as request_refused.',
     },
   ],
   'leases-off': () => [
     {
-      what: `Restart the proxy with --leases, unless your workers have tokens from another lock service. ${ONLY_LEASES}`,
+      text: `Restart the proxy with --leases, unless your workers have tokens from another lock service. ${ONLY_LEASES}`,
     },
   ],
   invalid_lease: ({ who, patterns, launch }) => [
     {
-      what: patterns
+      text: patterns
         ? `${ifStill(who, 'get')} no lease, make the job ask for an allowed name. ${nameAllowed(patterns)} ${allowName(launch)}`
         : `${ifStill(who, 'get')} no lease, make the job ask for the scope of one of the routes.`,
       why: 'If something else is wrong with its request, the response says what.',
@@ -182,29 +182,29 @@ const OF_API: Readonly<Record<string, Remedy>> = {
   // The finding quotes the connection error, which includes the remedy for its error code.
   no_connection: () => [
     {
-      what: 'Make the API reachable, and then send a request through the proxy.',
+      text: 'Make the API reachable, and then send a request through the proxy.',
       why: 'This finding ends with the next response.',
     },
   ],
-  unreachable: () => [{ what: 'Repeat the failed writes, if their workers have not.' }],
+  unreachable: () => [{ text: 'Repeat the failed writes, if their workers have not.' }],
   api_error: readApiLog,
   // A server that expects TLS closes the connection when it gets plain HTTP.
   reset: ({ upstream, hasWorked }) => {
     if (hasWorked || !upstream.startsWith('http://')) return readApiLog()
-    const what =
+    const text =
       'Does the API expect https? If so, begin upstream.url with https://. Otherwise check the log of the API.'
-    return [{ what }]
+    return [{ text }]
   },
   timeout: readApiLog,
   timed_out: () => [
     {
-      what: 'Check in the log of the API why writes time out, and whether it has applied them. This lists the fenced ones.',
-      command: 'fencing-proxy history --event outcome_unknown',
+      text: 'Check in the log of the API why writes time out, and whether it has applied them. This lists the fenced ones.',
+      command: { name: 'history', rest: '--event outcome_unknown' },
     },
   ],
   outcome_unknown: ({ who }) => [
     {
-      what: `Check what became of the writes of ${who} that timed out.`,
+      text: `Check what became of the writes of ${who} that timed out.`,
       why: "The API may apply a write after its timeout, even after a newer owner's write.",
     },
   ],
@@ -213,7 +213,7 @@ const OF_API: Readonly<Record<string, Remedy>> = {
     const example = host === '' ? '' : `, such as ${readable(host, 100)}`
     return [
       {
-        what: `Check the log of the API. If it rejects the Host header, set upstream.host to the address that it expects${example}. That breaks a signature that covers Host.`,
+        text: `Check the log of the API. If it rejects the Host header, set upstream.host to the address that it expects${example}. That breaks a signature that covers Host.`,
         why: 'For one job, give run --host ADDRESS instead, which works only without upstream.host. It breaks such a signature too.',
       },
     ]
@@ -239,80 +239,79 @@ const STORE_IS_CURRENT: Case = {
 const OF_MARKS: Readonly<Record<string, Remedy>> = {
   landed_late: ({ scope }) => [
     {
-      what: 'Check the data that the old owners wrote to: they may have replaced newer data.',
+      text: 'Check the data that the old owners wrote to: they may have replaced newer data.',
       command:
         scope === ''
-          ? 'fencing-proxy history --event stale_write,write'
+          ? { name: 'history', rest: '--event stale_write,write' }
           : command('history', scope),
     },
   ],
   incomplete_resource: ({ request }) => [
     {
-      what: `Check whether ${request} is incomplete, and whether a newer owner has read it. If so, write it again.`,
+      text: `Check whether ${request} is incomplete, and whether a newer owner has read it. If so, write it again.`,
     },
   ],
   unlisted_cut_off: () => [
     {
-      what: 'Check the resources of the log lines write_cut_off, and write the incomplete ones again.',
+      text: 'Check the resources of the log lines write_cut_off, and write the incomplete ones again.',
     },
   ],
   crash: () => [
-    { what: 'If a job was uploading when the proxy ended, check that its resource is complete.' },
+    { text: 'If a job was uploading when the proxy ended, check that its resource is complete.' },
   ],
   // The generation comes first, because it is safe whoever has set the mark.
-  mark_too_high: ({ scope, launch }) => [
+  mark_too_high: ({ scope }) => [
     {
-      what: `If your lock service has begun to count again, or if in doubt, ${NEW_GENERATION}`,
+      text: `If your lock service has begun to count again, or if in doubt, ${NEW_GENERATION}`,
     },
     {
-      what: 'Or reset the mark, but only if your lock service never issued it, not even before a restart. Otherwise a reset lets stale owners write again.',
+      text: 'Or reset the mark, but only if your lock service never issued it, not even before a restart. Otherwise a reset lets stale owners write again.',
       why: `First correct the sender of the wrong token, and set token.max. Stop all proxies, and ${keepStopped('them')}. Then run this ${IN_PLACE}, with a fresh TOKEN from the lock service.`,
-      command: command(storeCommand(launch, 'reset', '--yes'), scope, 'TOKEN'),
+      command: { name: 'reset', rest: `--yes ${command('reset', scope, 'TOKEN').rest}` },
     },
   ],
   locked_out: ({ who, mark }) => [
     {
-      what: `Let ${who} lock again, for a newer token.`,
+      text: `Let ${who} lock again, for a newer token.`,
       why: `Tokens below ${mark} are stale. If your lock service issues lower ones, raise their generation.`,
     },
   ],
   below_floor: () => [
     {
-      what: 'Find the senders. Stop those that are former owners, and let the others lock again.',
-      command: 'fencing-proxy history --event stale_write',
+      text: 'Find the senders. Stop those that are former owners, and let the others lock again.',
+      command: { name: 'history', rest: '--event stale_write' },
     },
     {
-      what: `If new tokens are stale too, ${NEW_GENERATION}`,
+      text: `If new tokens are stale too, ${NEW_GENERATION}`,
       why: 'Nothing lowers the floor, not even reset.',
     },
   ],
   // Both cases are one remedy, because plain `status` prints only the first remedy of a cause.
   marks_lost: (facts) => [
     {
-      what: 'Find out whether the proxy has only opened the wrong store.',
+      text: 'Find out whether the proxy has only opened the wrong store.',
       why: NOT_ONLY_A_BACKUP,
-      procedure: { steps: BRING_STORE_BACK, cases: [STORE_IS_CURRENT, otherwiseResume(facts)] },
+      steps: BRING_STORE_BACK,
+      cases: [STORE_IS_CURRENT, otherwiseResume(facts)],
     },
   ],
-  no_store: ({ launch }) => [
+  no_store: () => [
     {
-      what: 'Find out whether this is the first start for this API.',
+      text: 'Find out whether this is the first start for this API.',
       why: WHY_NO_STORE,
-      procedure: { cases: noStoreCases((name) => `fencing-proxy ${storeCommand(launch, name)}`) },
+      cases: noStoreCases(),
     },
   ],
-  backup: (facts) => adviseOnCopy('backup', facts),
-  migrated: (facts) => adviseOnCopy('migrated', facts),
+  backup: () => adviseOnCopy('backup'),
+  migrated: () => adviseOnCopy('migrated'),
   marks_lost_or_reset: (facts) => [
     {
-      what: 'Find out whether an operator has reset these marks.',
+      text: 'Find out whether an operator has reset these marks.',
       why: NOT_ONLY_A_BACKUP,
-      procedure: {
-        cases: [
-          { condition: 'If an operator has reset them', steps: [{ text: 'Do nothing.' }] },
-          otherwiseResume(facts),
-        ],
-      },
+      cases: [
+        { condition: 'If an operator has reset them', steps: [{ text: 'Do nothing.' }] },
+        otherwiseResume(facts),
+      ],
     },
   ],
 }
@@ -320,69 +319,69 @@ const OF_MARKS: Readonly<Record<string, Remedy>> = {
 const OF_PROXY: Readonly<Record<string, Remedy>> = {
   busy: () => [
     {
-      what: 'See what the writes wait for.',
+      text: 'See what the writes wait for.',
       why: 'If nobody waits now, the log lines write_refused and read_refused name the cause.',
-      command: 'fencing-proxy scopes --waiting',
+      command: { name: 'scopes', rest: '--waiting' },
     },
   ],
   oversized: () => [
     {
-      what: 'Raise buffer above the largest body, or let the client send smaller parts.',
+      text: 'Raise buffer above the largest body, or let the client send smaller parts.',
       why: 'With buffer: 0, a route streams bodies of any size, and an interrupted upload can leave a fragment.',
     },
   ],
   unbuffered: () => [
     {
-      what: 'Make the data directory writable, and give its disk room for the bodies that are uploaded at once.',
+      text: 'Make the data directory writable, and give its disk room for the bodies that are uploaded at once.',
       why: 'The log lines buffer_failed name the cause.',
     },
   ],
   unavailable: () => [
-    { what: 'Find the cause in the log lines write_refused, read_refused and store_error.' },
+    { text: 'Find the cause in the log lines write_refused, read_refused and store_error.' },
   ],
   guarantee_check_failed: () => [
     {
-      what: 'Report this bug in fencing-proxy, with the log lines guarantee_check_failed.',
+      text: 'Report this bug in fencing-proxy, with the log lines guarantee_check_failed.',
       why: 'The proxy could not confirm that these writes were in order, and did not forward them.',
     },
   ],
-  store_silent: () => [{ what: 'Check the store, and its disk or network.' }],
-  store_locked: () => [{ what: 'Stop the other process that has the store open.' }],
+  store_silent: () => [{ text: 'Check the store, and its disk or network.' }],
+  store_locked: () => [{ text: 'Stop the other process that has the store open.' }],
   store_error: () => [
-    { what: "Correct the store's error.", why: 'The log lines store_error have more.' },
+    { text: "Correct the store's error.", why: 'The log lines store_error have more.' },
   ],
   history_error: () => [
     {
-      what: 'Check the disk of the data directory.',
+      text: 'Check the disk of the data directory.',
       why: 'The log lines history_warning name the cause.',
     },
   ],
-  delay: () => [{ what: 'Look again in a minute.', why: 'If this goes on, it needs action.' }],
+  delay: () => [{ text: 'Look again in a minute.', why: 'If this goes on, it needs action.' }],
   // These three are codes of conditions.
-  storeFileChanged: ({ launch }) =>
+  storeFileChanged: () =>
     inSequence([
       {
-        what: `Do not restart the proxy yet. Pause the workers, and save the marks. Run both commands ${IN_PLACE}. If ${RESCUED} exists, use a new name in both.`,
-        command: `fencing-proxy backup ${RESCUED}`,
+        text: `Do not restart the proxy yet. Pause the workers, and save the marks. Run both commands ${IN_PLACE}. If ${RESCUED} exists, use a new name in both.`,
+        command: { name: 'backup', rest: RESCUED },
       },
       {
-        what: 'If a file was overwritten in place, or status reports lost marks, give restore --generation N in place of --current. N must be above the generation of every token so far.',
+        text: 'If a file was overwritten in place, or status reports lost marks, give restore --generation N in place of --current. N must be above the generation of every token so far.',
       },
       {
-        what: `Only if the backup has succeeded, stop the proxy, and ${keepStopped('it')}. Restore the marks. Only if the restore has succeeded, start the proxy.`,
-        command: `fencing-proxy ${storeCommand(launch, 'restore', RESCUED, '--current')}`,
+        text: `Only if the backup has succeeded, stop the proxy, and ${keepStopped('it')}. Restore the marks. Only if the restore has succeeded, start the proxy.`,
+        command: { name: 'restore', rest: `${RESCUED} --current` },
       },
     ]),
   reloadFailed: () => [
     {
-      what: 'Correct the configuration, and reload. Until then, the proxy cannot start again.',
-      command: 'fencing-proxy reload',
+      text: 'Correct the configuration, and reload. Until then, the proxy cannot start again.',
+      command: { name: 'reload' },
     },
   ],
   configChanged: () => [
     {
-      what: 'If the file has errors, correct them first. Then reload, or undo the change.',
-      command: 'fencing-proxy reload',
+      text: 'If the file has errors, correct them first. Then reload, or undo the change.',
+      command: { name: 'reload' },
     },
   ],
 }
@@ -417,7 +416,7 @@ function sendToken({ who, patterns, launch, leases }: RemedyValues): Advice {
     const how = leases
       ? 'start the job with fencing-proxy run, or make it acquire a lease'
       : `make the job send its lock's token in the header ${launch?.tokenHeader ?? 'Fencing-Token'}`
-    return { what: `${ifStill(who, 'send')} no token, ${how}.`, why: withoutLock.trim() }
+    return { text: `${ifStill(who, 'send')} no token, ${how}.`, why: withoutLock.trim() }
   }
   const [first = ''] = patterns
   const name = patterns.length > 1 || first.includes('{') ? 'NAME' : first
@@ -427,7 +426,7 @@ function sendToken({ who, patterns, launch, leases }: RemedyValues): Advice {
     ...(name === 'NAME' ? [`NAME is the job's lock. ${nameAllowed(patterns)}`] : []),
   ]
   return {
-    what: `${ifStill(who, 'send')} no token, start the job like this. ${placeholders.join(' ')}`,
+    text: `${ifStill(who, 'send')} no token, start the job like this. ${placeholders.join(' ')}`,
     why: `Without run, the job must send ${nameHeaders(launch, name)} itself.${withoutLock}`,
     command: runCommand(launch, name, leases),
   }
@@ -446,28 +445,28 @@ function nameAllowed(patterns: readonly string[]): string {
 
 function fitRoutes({ who, request }: RemedyValues): Advice[] {
   const why = 'fencing-proxy check with that path tells what does not fit.'
-  return [{ what: `Make the routes fit ${request}, or correct ${who}. ${KEEP_SCOPES}`, why }]
+  return [{ text: `Make the routes fit ${request}, or correct ${who}. ${KEEP_SCOPES}`, why }]
 }
 
 function findOldOwner({ who }: RemedyValues): Advice[] {
   return [
     {
-      what: `Find out why ${who} has an old token, and stop it if it is a former owner. If your lock service has begun to count again, ${NEW_GENERATION}`,
+      text: `Find out why ${who} has an old token, and stop it if it is a former owner. If your lock service has begun to count again, ${NEW_GENERATION}`,
       why: 'See "Generations" in the manual.',
-      command: 'fencing-proxy history --event stale_write',
+      command: { name: 'history', rest: '--event stale_write' },
     },
   ]
 }
 
 function readApiLog(): Advice[] {
-  return [{ what: 'Check the log of the API.' }]
+  return [{ text: 'Check the log of the API.' }]
 }
 
 /**
  * The steps that recover from lost marks, with any store. Only the operator can know which
  * generation is high enough.
  */
-function otherwiseResume({ launch, leases }: RemedyValues): Case {
+function otherwiseResume({ leases }: RemedyValues): Case {
   const workers = leases
     ? ''
     : ' With generation 1, the workers must send 1.N instead of N, but only for locks that they take from now on.'
@@ -481,20 +480,19 @@ function otherwiseResume({ launch, leases }: RemedyValues): Case {
       STOP_PROXIES,
       {
         text: `Run this ${IN_PLACE}. It ends all leases, and makes every token of a lower generation stale in every scope:`,
-        command: `fencing-proxy ${storeCommand(launch, 'store resume')} --generation GENERATION`,
+        command: { name: 'store resume', rest: '--generation GENERATION' },
       },
       { text: 'If that has succeeded, and asks for no higher generation, start the proxies.' },
     ],
   }
 }
 
-function adviseOnCopy(kind: CopyKind, { launch }: RemedyValues): Advice[] {
-  const commandOf = (name: string) => `fencing-proxy ${storeCommand(launch, name)}`
+function adviseOnCopy(kind: CopyKind): Advice[] {
   return [
     {
-      what: 'Find out whether that file, FILE below, still has the newest marks.',
+      text: 'Find out whether that file, FILE below, still has the newest marks.',
       why: WHY_NO_COPY[kind],
-      procedure: { cases: copyCases(kind, commandOf, 'FILE') },
+      cases: copyCases(kind, 'FILE'),
     },
   ]
 }

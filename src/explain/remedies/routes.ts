@@ -29,8 +29,8 @@ export function remedyNoRoute(finding: NoRoute, overview: Overview): Advice[] {
   const { unroutable } = finding
   const advice = [...askIfReads(finding, overview), ...offerRoutes(finding, overview)]
   if (unroutable === undefined) return advice
-  const what = `Write a route for ${nameRequest(unroutable)} yourself, or change that request. ${KEEP_SCOPES}`
-  return [...advice, { what, why: readable(unroutable.detail, 400) }]
+  const text = `Write a route for ${nameRequest(unroutable)} yourself, or change that request. ${KEEP_SCOPES}`
+  return [...advice, { text, why: readable(unroutable.detail, 400) }]
 }
 
 /**
@@ -55,7 +55,7 @@ export function remedyUnrouted(who: string, overview: Overview): Advice[] {
     routes,
   } as const
   return inSequence([
-    { what: `If the URL that ${who} used is wrong, correct it.` },
+    { text: `If the URL that ${who} used is wrong, correct it.` },
     ...adviseChange(change, overview.launch),
   ])
 }
@@ -103,13 +103,13 @@ function offerRoutes(finding: NoRoute, overview: Overview): Advice[] {
   const next = addsLeases ? { ...launch, serve: [...launch.serve, '--leases'] } : launch
   const hasLeases = overview.leases || addsLeases
   const withToken = {
-    what: hasLeases
+    text: hasLeases
       ? 'Or, if your workers have tokens of their own, run the proxy without leases, and start each job like this.'
       : `${START_JOB} Take TOKEN from your lock service.`,
     why: `Or make the worker itself send ${nameHeaders(launch, LOCK)}.`,
     command: runCommand(launch, LOCK, false),
   }
-  const withLease = { what: START_JOB, command: runCommand(launch, LOCK, true) }
+  const withLease = { text: START_JOB, command: runCommand(launch, LOCK, true) }
   return [
     ...inSequence([
       ...(isEnforcing ? prepareRenaming(lead, overview) : []),
@@ -146,7 +146,7 @@ function offerDeclare(
   const shared = addsLeases ? ' With a shared store, --leases may need the setting advertise.' : ''
   return [
     {
-      what: `${lead} ${RESTART}. ${caution}${replaces}${onlyLeases}`,
+      text: `${lead} ${RESTART}. ${caution}${replaces}${onlyLeases}`,
       why: `Give --declare once for each name.${shared}`,
       command: serveCommand({ ...launch, observe }, { flag: '--declare', patterns: [LOCK] }),
     },
@@ -160,10 +160,10 @@ function prepareRenaming(lead: string, { leases }: Overview): Advice[] {
     : 'Raise each new scope above all old tokens, with fencing-proxy raise.'
   return [
     {
-      what: `${lead} first stop the workers and all proxies. The present scopes cannot cover these writes, and new names have no marks, so an old owner could pass.`,
+      text: `${lead} first stop the workers and all proxies. The present scopes cannot cover these writes, and new names have no marks, so an old owner could pass.`,
     },
     {
-      what: `Keep the store, and make the first start below on a port that no worker knows, as with --listen 127.0.0.1:18080. ${lockOut}`,
+      text: `Keep the store, and make the first start below on a port that no worker knows, as with --listen 127.0.0.1:18080. ${lockOut}`,
       why: 'See "Changing scope names" in the manual.',
     },
   ]

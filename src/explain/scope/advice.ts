@@ -31,7 +31,7 @@ export function adviceOn(situation: Situation, overview?: Overview): Advice[] {
   ].filter((topic) => topic.length > 0)
   const [first = onCalm(situation)] = topics.flat()
   const actions = topics.flat().filter(({ isNothing }) => isNothing !== true)
-  const distinct = groupBy(actions, ({ what }) => what).map(([advice]) => advice)
+  const distinct = groupBy(actions, ({ text }) => text).map(([advice]) => advice)
   return topics.every(([advice]) => advice?.isNothing) ? [first, ...distinct] : distinct
 }
 
@@ -48,7 +48,7 @@ function onGaps({ view, now }: Situation): Advice[] {
   )
   if (!isCut && view.trouble === undefined) return []
   const why = 'Writes and refusals may be missing from it. Check the proxy log.'
-  return [{ what: 'Do not rely on this view alone.', why }]
+  return [{ text: 'Do not rely on this view alone.', why }]
 }
 
 function onPresentState(situation: Situation): Advice[] {
@@ -66,23 +66,23 @@ function onPresentState(situation: Situation): Advice[] {
 }
 
 const SLOW: Advice = {
-  what: 'Nothing, if the API needs this long.',
+  text: 'Nothing, if the API needs this long.',
   why: 'If it hangs, restart it.',
   isNothing: true,
 }
 
 const NO_RESTART: Advice = {
-  what: 'Do not restart this proxy.',
+  text: 'Do not restart this proxy.',
   why: 'That does not shorten the wait, and interrupts all other writes.',
 }
 
 const STUCK: Advice[] = [
   {
-    what: 'Check the log of each replica.',
+    text: 'Check the log of each replica.',
     why: 'The proxy should have ended this wait. A failing store or a blocked process can prevent that.',
   },
   {
-    what: 'If nothing explains it, restart the replica that has the older write or the lease.',
+    text: 'If nothing explains it, restart the replica that has the older write or the lease.',
     why: 'The wait then ends when its writes have settled.',
   },
 ]
@@ -97,7 +97,7 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
     case 'other scope':
       return [
         {
-          what: `Look at ${readable(blocker.scope)}.`,
+          text: `Look at ${readable(blocker.scope)}.`,
           why: 'The write is sent when all of its scopes are free. It blocks nobody here.',
           command: command('show', blocker.scope),
         },
@@ -105,7 +105,7 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
     case 'unseen': {
       const why =
         'Older writes may be in flight at another replica, or from before a restart. The wait ends when they have ended or settled.'
-      return [{ what: 'Wait.', why }, NO_RESTART]
+      return [{ text: 'Wait.', why }, NO_RESTART]
     }
     case 'lease':
       return onLease(situation, first, blocker)
@@ -122,15 +122,15 @@ function onOpenWrites(
   const settleMs = settleMsOf(writes, settings)
   const wait =
     unblockedBy === undefined
-      ? { what: 'Wait.', why: `${who} continues as soon as the old write has ended.` }
+      ? { text: 'Wait.', why: `${who} continues as soon as the old write has ended.` }
       : {
-          what: `Wait for up to ${timeLeft(unblockedBy - settleMs, now)}.`,
+          text: `Wait for up to ${timeLeft(unblockedBy - settleMs, now)}.`,
           why: `If the API stays silent, the proxy then gives up on the old write, and lets ${who} continue ${duration(settleMs)} later. The API may still apply the old write after that.`,
         }
   return [
     wait,
     {
-      what: 'Or restart the API, if it hangs.',
+      text: 'Or restart the API, if it hangs.',
       why: `That ends the old write, and ${who} continues once it has settled.`,
     },
     NO_RESTART,
@@ -146,10 +146,10 @@ function onSettling(
   const why = `After ${describeCause(cause)}, the API gets time to finish. ${then}`
   const remedy =
     cause?.is === 'status' && cause.status < 400 && !cause.isSettleConfigured
-      ? [{ what: `To shorten later waits, ${adviseOnSettle(cause.status)}.` }]
+      ? [{ text: `To shorten later waits, ${adviseOnSettle(cause.status)}.` }]
       : []
   if (waitOf(situation) === 'soon') return [nothing(why), ...remedy]
-  return [{ what: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }, ...remedy, NO_RESTART]
+  return [{ text: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }, ...remedy, NO_RESTART]
 }
 
 function describeCause(cause: Behind<'settling'>['cause']): string {
@@ -170,7 +170,7 @@ function onLease(situation: Situation, { who }: Waiting, blocker: Behind<'lease'
   return [
     nothing(`${who} gets the scope when ${holder} is done.`),
     {
-      what: `If ${who} cannot wait, end the lease of ${holder}.`,
+      text: `If ${who} cannot wait, end the lease of ${holder}.`,
       why: `From then on, writes of ${holder} are refused.`,
       command: command('release', view.scope, blocker.lease.token),
     },
@@ -181,7 +181,7 @@ function onSilentHolder({ view }: Situation, { lease }: Behind<'lease'>): Advice
   const holder = readable(lease.holder, 40)
   return [
     {
-      what: `If ${holder} is dead, end its lease.`,
+      text: `If ${holder} is dead, end its lease.`,
       why: `Others can then take the scope. If ${holder} wakes up, its writes are refused.`,
       command: command('release', view.scope, lease.token),
     },

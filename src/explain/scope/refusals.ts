@@ -70,7 +70,7 @@ export function describeUnowned(
     const inWords = firstRemedy(steps).filter(({ command }) => command === undefined)
     return [
       `${writes} ${count === 1 ? 'was' : 'were'} refused: ${nameReason(cause)}.`,
-      ...inWords.map(({ what }) => what),
+      ...inWords.map(({ text }) => text),
     ]
   })
   return [...sentences, ...gaps(known).map(plainText)]

@@ -58,7 +58,7 @@ export function describeStatus(overview: Overview, linksScopes = false): Status 
     routes: describeRoutes(overview.routes, FULL, now),
     names: describeNames(overview.names ?? [], FULL, now),
     notes: describeAll(notes, overview),
-    advice: advice.map((step) => ({ ...step, what: step.what.replace(IN_FULL_STATUS, '') })),
+    advice: advice.map((step) => ({ ...step, text: step.text.replace(IN_FULL_STATUS, '') })),
   }
 }
 
@@ -89,11 +89,7 @@ export function summarizeStatus(overview: Overview): Status {
     routes: describeRoutes(overview.routes, SHORT, now),
     names: describeNames(overview.names ?? [], SHORT, now),
     notes: summarize(notes),
-    advice: distinct(steps.flat()).map(({ what, command, procedure }) => ({
-      what,
-      command,
-      procedure,
-    })),
+    advice: distinct(steps.flat()).map((step) => ({ ...step, why: undefined })),
   }
 }
 
@@ -126,8 +122,8 @@ export function adviceOn(findings: readonly Finding[], overview: Overview): Advi
  * different change.
  */
 function distinct(advice: readonly Advice[]): Advice[] {
-  const keyOf = ([i, { what, command, isNextStep }]: [number, Advice]) =>
-    [what, command, isNextStep && command && advice[i - 1]?.command].join(' ').trim()
+  const keyOf = ([i, { text, command, isNextStep }]: [number, Advice]) =>
+    JSON.stringify([text, command, isNextStep && command && advice[i - 1]?.command])
   return groupBy(advice.entries(), keyOf).map(([[, first]]) => first)
 }
 

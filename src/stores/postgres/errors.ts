@@ -22,8 +22,10 @@ export class ConnectError extends StoreError {
 /** What an operator can do about an error, by its SQLSTATE. */
 const REMEDIES: Readonly<Record<string, string>> = {
   '28P01': 'Check the password in store.passwordFile or store.secret',
-  '42501': 'Let an administrator run the SQL that `fencing-proxy store schema --role ROLE` prints',
-  '42P01': 'Let an administrator run the SQL that `fencing-proxy store schema` prints',
+  '42501':
+    'Let an administrator run the SQL that `fencing-proxy store schema --role ROLE` prints for this configuration',
+  '42P01':
+    'Let an administrator run the SQL that `fencing-proxy store schema` prints for this configuration',
   '54000': 'A scope must be shorter than about 2,600 bytes',
   FP001: "Run: ALTER ROLE … SET default_transaction_isolation = 'read committed'",
   FP002:

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict'
 import { mkdir, readFile, rm } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
+import { commandLine } from '../../../src/base/command.ts'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { hasRemedy, remedyFor } from '../../../src/explain/remedies/remedies.ts'
 import type { Overview } from '../../../src/explain/views.ts'
@@ -62,11 +63,11 @@ function commandsOf(cause: string): string[] {
   const overview = { launch, routes: [{ route: '/**', declare: ['a'] }] } as unknown as Overview
   return ['', 'a']
     .flatMap((scope) => remedyFor(cause, { scope, route: '/**', overview }))
-    .flatMap(({ command, procedure: { steps = [], cases = [] } = {} }) => [
+    .flatMap(({ command, steps = [], cases = [] }) => [
       command,
       ...[...steps, ...cases.flatMap((each) => each.steps)].map((step) => step.command),
     ])
-    .flatMap((line) => (line === undefined ? [] : shapeOf(line)))
+    .flatMap((line) => (line === undefined ? [] : shapeOf(commandLine(line))))
 }
 
 /** The built program. The paths of its file and its data have a space and a quote. */

@@ -20,7 +20,7 @@ import {
 
 const diagnose = (view: ScopeView) => diagnosisOf(view, SETTINGS, NOW)
 const verdict = (view: ScopeView) => plainText(diagnose(view).verdict)
-const advice = (view: ScopeView) => diagnose(view).advice.map(({ what, why }) => `${what} ${why}`)
+const advice = (view: ScopeView) => diagnose(view).advice.map(({ text, why }) => `${text} ${why}`)
 const ends = ({ lanes }: Diagnosis) =>
   lanes.map(({ name, token, spans }) => [name, token, spans.at(-1)?.is, spans.at(-1)?.from])
 
@@ -96,7 +96,7 @@ describe('a lease', () => {
     )
     const { advice, lanes } = diagnose(SILENT)
     assert.equal(advice[0]?.command, `fencing-proxy release /jobs/204 ${SILENT.mark}`)
-    assert.equal(advice[0].what, 'If worker-x is dead, end its lease.')
+    assert.equal(advice[0].text, 'If worker-x is dead, end its lease.')
     assert.deepEqual(
       lanes.at(0)?.spans.map(({ is }) => is),
       ['owns', 'quiet'],

@@ -26,8 +26,8 @@ const sent = (noted: Parameters<typeof entry>[1]) =>
 function diagnose(history: readonly HistoryEntry[], view: ScopeView = OWNED) {
   const { advice } = diagnosisOf({ ...view, history }, SETTINGS, NOW)
   return {
-    steps: advice.map(({ what }) => what),
-    advice: advice.map(({ what, why }) => `${what} ${why}`),
+    steps: advice.map(({ text }) => text),
+    advice: advice.map(({ text, why }) => `${text} ${why}`),
     isNothing: advice.some(({ isNothing }) => isNothing),
     table: historyTable({ columns: undefined, colours: false }, false)(
       historyLinesOf(history),
@@ -37,7 +37,7 @@ function diagnose(history: readonly HistoryEntry[], view: ScopeView = OWNED) {
 }
 
 const stepsFor = (cause: string) =>
-  remedyFor(cause, { who: '10.1.4.9', scope: OWNED.scope }).map(({ what }) => what)
+  remedyFor(cause, { who: '10.1.4.9', scope: OWNED.scope }).map(({ text }) => text)
 
 const REASONS = [
   'missing',

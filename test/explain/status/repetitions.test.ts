@@ -32,7 +32,7 @@ function read(findings: Finding[]): { titles: string[]; advice: string[] } {
   const { headline, problems, advice } = describeStatus(overviewOf(findings))
   return {
     titles: [headline, ...problems].map(({ title }) => title),
-    advice: advice.map(({ what }) => what),
+    advice: advice.map(({ text }) => text),
   }
 }
 

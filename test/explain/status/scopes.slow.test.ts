@@ -123,7 +123,7 @@ test('a problem of an unknown kind is not shown as calm', async (t) => {
   const overview = { ...(await it.overview()), findings: [finding] }
   const title = 'The proxy reports from_the_future.'
   assert.equal(describeStatus(overview).headline.title, title)
-  const own = [{ what: 'Nothing.', why: '', isNothing: true } as const]
+  const own = [{ text: 'Nothing.', why: '', isNothing: true } as const]
   const { statements, advice } = describeScopeStatus({ history: [] }, own, overview)
   assert.equal(statements[0]?.title, title)
   assert.doesNotMatch(JSON.stringify(advice), /Nothing/)

@@ -1,7 +1,12 @@
 /** Reads the numbered steps of a message, as the program has printed them. */
 import assert from 'node:assert/strict'
-import { ExplainedError, type Step } from '../../../src/base/explanation.ts'
+import { ExplainedError } from '../../../src/base/explanation.ts'
 import { showExplanation } from '../../../src/cli/output/explanation.ts'
+
+export interface Step {
+  readonly text: string
+  readonly command?: string
+}
 
 interface Printed {
   readonly steps: Step[]

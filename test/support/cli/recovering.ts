@@ -7,10 +7,10 @@ import { execFile } from 'node:child_process'
 import { existsSync, mkdirSync, renameSync, symlinkSync } from 'node:fs'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
-import { ExplainedError, type Step } from '../../../src/base/explanation.ts'
+import { ExplainedError } from '../../../src/base/explanation.ts'
 import { quoted } from '../../../src/base/shell.ts'
 import { showExplanation } from '../../../src/cli/output/explanation.ts'
-import { completeCommands } from '../../../src/cli/place.ts'
+import { placeOf } from '../../../src/cli/place.ts'
 import { SqliteStore } from '../../../src/stores/sqlite/sqlite.ts'
 import { CLI } from '../built.ts'
 import { exitCodeIn } from '../exit-code.ts'
@@ -25,7 +25,7 @@ import {
 } from '../program.ts'
 import { assertSnapshot } from '../snapshot.ts'
 import { QUIET } from '../stores/session.ts'
-import { assertShortLines, stepsFor } from './printed-steps.ts'
+import { assertShortLines, stepsFor, type Step } from './printed-steps.ts'
 
 /** What the operator knows and has. */
 export interface Situation {
@@ -219,8 +219,7 @@ export async function operate(t: TestContext, options: Options = {}) {
       const error = await failing.catch((thrown: unknown) => thrown)
       assert.ok(error instanceof ExplainedError, String(error))
       lastLine = lineOf(args)
-      const complete = (command: string) => completeCommands(command, { config })
-      return `fencing-proxy: ${showExplanation(error.explanation, complete)}\n`
+      return `fencing-proxy: ${showExplanation(error.explanation, placeOf({ config }))}\n`
     },
 
     /** Returns the error. */

@@ -6,11 +6,16 @@
  * and replaces the sealing key. The evidence is therefore a floor above every floor that the
  * replica has seen, in a store that contains neither the replica's last session nor the old key.
  */
+import { showLine, type Line } from '../../../base/command.ts'
+import { RESUME } from '../../../model/no-store-advice.ts'
 import { highest, type Token } from '../../../model/token.ts'
 import { keepStopped } from '../../../model/stop-advice.ts'
 import type { Inspection, RefusedCommit, SharedStore } from '../../store/store.ts'
 
-export const MARKS_MISSING = `the store has lost marks, so stale writes could pass, even after a restore. When you stop the replicas, ${keepStopped('them')}. If it is only the wrong store, and no new owner has written with it, stop all replicas before the right one returns, and wait for as long as the API can take to apply a write before you start them. Otherwise, or if that is too late, stop them, give the workers and token.max a generation N above that of every token so far, and then run: fencing-proxy store resume --generation N`
+export const MARKS_MISSING: Line = [
+  `the store has lost marks, so stale writes could pass, even after a restore. When you stop the replicas, ${keepStopped('them')}. If it is only the wrong store, and no new owner has written with it, stop all replicas before the right one returns, and wait for as long as the API can take to apply a write before you start them. Otherwise, or if that is too late, stop them, give the workers and token.max a generation N above that of every token so far, and then run: `,
+  RESUME,
+]
 
 type HaltState =
   /** The replica knows of no loss since the last resume. */
@@ -87,7 +92,7 @@ export class Halt {
    */
   async record(store: SharedStore): Promise<void> {
     if (this.#state !== 'unrecorded') return
-    await store.halt(MARKS_MISSING, this.#floor)
+    await store.halt(showLine(MARKS_MISSING), this.#floor)
     this.#state = 'recorded'
   }
 }

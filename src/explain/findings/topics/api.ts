@@ -161,9 +161,9 @@ export function describeTimeLimit(
     detail:
       "After a crash or a broken connection, such a write can land after a newer owner's. This finding ends when the limit is higher, or 26 hours after the last such write.",
     advice: inSequence([
-      { what: 'Check whether the API hangs, and read its log.' },
+      { text: 'Check whether the API hangs, and read its log.' },
       {
-        what: 'If writes can take this long, raise upstream.responseTimeout above the longest write.',
+        text: 'If writes can take this long, raise upstream.responseTimeout above the longest write.',
         why: 'If the request only reads, as a subscription does, give it a route with mode: pass instead.',
       },
     ]),

@@ -156,7 +156,7 @@ export function describeProxies(
     detail: `One had X-Forwarded-For or Forwarded ${ago(until, now)}. The clients behind such a proxy cannot be told apart.`,
     advice: [
       {
-        what: `If ${isOne ? `${who} is your proxy, add it` : 'these are your proxies, add them'} to the setting trustedProxies.`,
+        text: `If ${isOne ? `${who} is your proxy, add it` : 'these are your proxies, add them'} to the setting trustedProxies.`,
         why: "Later writes then show each client's own address. No fencing decision depends on it.",
       },
     ],

@@ -120,7 +120,7 @@ const ALL_PASS: Described = {
   text: 'Every route has mode: pass, so no token is compared or recorded.',
   advice: [
     {
-      what: 'On the routes that write, replace mode: pass with mode: observe. Or remove it, to enforce at once.',
+      text: 'On the routes that write, replace mode: pass with mode: observe. Or remove it, to enforce at once.',
     },
   ],
 }
@@ -139,7 +139,7 @@ export function describeNotEnforcing(
       ? 'Not enforcing yet.'
       : `${capitalized(counted(observing, 'route'))} ${observing === 1 ? 'does' : 'do'} not enforce yet.`
   if (writes === 0)
-    return { title, text: 'No write has been observed yet.', advice: [{ what: SEND_TRAFFIC }] }
+    return { title, text: 'No write has been observed yet.', advice: [{ text: SEND_TRAFFIC }] }
   const share = `${wouldRefuse === 0 ? 'none' : thousands(wouldRefuse)} of ${countOf(writes, 'observed write')}`
   const last = until === undefined ? '' : `, the last ${ago(until, now)}`
   const passing = isPassing && until !== undefined ? zonedTime(Date.parse(until), now) : undefined
@@ -166,25 +166,25 @@ function findObstacle(
   const { observing, isPassing, unlistedUntil, withoutSuccess } = finding
   const needsAction = (kind: Finding['kind']) =>
     overview.findings.some((one) => one.kind === kind && one.severity === 'action')
-  const runAgain = [{ what: 'After each change, run the jobs, and look at status again.' }]
+  const runAgain = [{ text: 'After each change, run the jobs, and look at status again.' }]
   if (needsAction('mark_too_high') || needsAction('locked_out'))
-    return [{ what: 'Keep observing until the mark is corrected.' }]
+    return [{ text: 'Keep observing until the mark is corrected.' }]
   if (needsAction('no_route') || needsAction('reads_refused')) return runAgain
   if (withoutSuccess?.status !== undefined) {
     const { count, status } = withoutSuccess
-    const what = `Do not enforce yet: ${countOf(count, 'write')} would have passed, but the lowest status of the API was ${status}.`
-    return [{ what }, ...remedyFor(String(status), { overview })]
+    const text = `Do not enforce yet: ${countOf(count, 'write')} would have passed, but the lowest status of the API was ${status}.`
+    return [{ text }, ...remedyFor(String(status), { overview })]
   }
   if (needsAction('refusals') && !isPassing) return runAgain
   if (unlistedUntil !== undefined) {
-    const what = `Keep observing. Some writes that would be refused are only counted, as "others", the last ${ago(unlistedUntil, now)}.`
+    const text = `Keep observing. Some writes that would be refused are only counted, as "others", the last ${ago(unlistedUntil, now)}.`
     const why =
       'The proxy cannot tell whether you have corrected them, so this step ends 26 hours after the last.'
-    return [{ what, why }]
+    return [{ text, why }]
   }
   // Without a route, the proxy starts only with --observe.
-  if (observing === 0) return [{ what: SEND_TRAFFIC }]
-  return withoutSuccess && [{ what: 'Run a job with a token, and look here again.' }]
+  if (observing === 0) return [{ text: SEND_TRAFFIC }]
+  return withoutSuccess && [{ text: 'Run a job with a token, and look here again.' }]
 }
 
 /**
@@ -198,7 +198,7 @@ function checkMark({ findings, recent, leases }: Overview): Advice[] {
   const { scope = '', token = '', mark = '' } = doubtful
   return [
     {
-      what: `Before you enforce, check the mark of ${readable(scope)}: the token ${readable(token)} was far below ${readable(mark)}.`,
+      text: `Before you enforce, check the mark of ${readable(scope)}: the token ${readable(token)} was far below ${readable(mark)}.`,
       why: 'If the mark is wrong, enforcing locks the owner out.',
       command: command('show', scope),
     },
@@ -225,7 +225,7 @@ function warnOfUncorrected({ findings }: Overview): Advice[] {
     const how = finding.reason === 'missing' ? 'without a token' : 'in a form that would not pass'
     const it = requests.length === 1 ? 'it' : 'them'
     return {
-      what: `${listFirst(requests)} came ${how}, and no corrected request has followed, so enforcing may refuse ${it}.`,
+      text: `${listFirst(requests)} came ${how}, and no corrected request has followed, so enforcing may refuse ${it}.`,
     }
   })
 }
@@ -242,11 +242,11 @@ function enforce(
   const why = 'The proxy knows nothing about a job that has not run yet.'
   if (!byFlag)
     return {
-      what: `${first}, set mode: enforce on the routes that observe, and reload.`,
+      text: `${first}, set mode: enforce on the routes that observe, and reload.`,
       why,
     }
   return {
-    what: `${first}, restart the proxy without --observe, in the same directory and environment, or remove the annotation or chart value that sets it.`,
+    text: `${first}, restart the proxy without --observe, in the same directory and environment, or remove the annotation or chart value that sets it.`,
     why,
     command: launch && serveCommand({ ...launch, observe: false }, launch.given),
   }

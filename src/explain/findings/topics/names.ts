@@ -190,7 +190,7 @@ export function describeConflict(
       'This comes from a sample of the writes, so there may be more such paths. It ends 26 hours after the last such write.',
     advice: [
       {
-        what: `If the jobs of ${nameAll(later)} and ${nameAll(earlier)} change the same data, repeat --scope so that one job holds both names. Or merge the two names, but only by the steps under "Changing scope names" in the manual, or old tokens pass.`,
+        text: `If the jobs of ${nameAll(later)} and ${nameAll(earlier)} change the same data, repeat --scope so that one job holds both names. Or merge the two names, but only by the steps under "Changing scope names" in the manual, or old tokens pass.`,
         why: "Otherwise keep them away from each other's paths.",
       },
     ],

@@ -41,7 +41,7 @@ export function describeScopes(
     scopes.map((one) => `"${readable(one)}"`),
     3,
   )
-  const advice = [{ what: `Look at ${readable(scope)}.`, command: command('show', scope) }]
+  const advice = [{ text: `Look at ${readable(scope)}.`, command: command('show', scope) }]
   const writes = overview.busy.flatMap((view) => (scopes.includes(view.scope) ? view.writes : []))
   const overdue = describeOverdue(writes, now)
   switch (kind) {

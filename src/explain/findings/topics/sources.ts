@@ -170,7 +170,7 @@ export function describeReplica({ severity, replica = '', trouble }: SourceUnrea
     text: sentence(`The replica ${address} ${readable(trouble, 300)}`),
     detail: 'If it has died, this ends when the others have evicted it.',
     advice:
-      severity === 'action' ? [{ what: `Check the replica ${address}.` }] : remedyFor('delay'),
+      severity === 'action' ? [{ text: `Check the replica ${address}.` }] : remedyFor('delay'),
   }
 }
 
@@ -190,7 +190,7 @@ export function describeSettling(
   return {
     title: 'New owners may have to wait.',
     text: `Writes of ${whose} may still take effect, for another ${timeLeft(Date.parse(until), now)}.`,
-    advice: [{ what: 'Wait. A restart of the proxy does not shorten this.' }],
+    advice: [{ text: 'Wait. A restart of the proxy does not shorten this.' }],
   }
 }
 
@@ -227,11 +227,11 @@ export function describeSettings({ severity, replicas, settings }: ModesDiffer):
   const names = settings.map((name) => readable(name))
   const what = listFirst(names, 10)
   const align = {
-    what: `Give all replicas the same ${what}.`,
+    text: `Give all replicas the same ${what}.`,
     why: 'Also compare their flags, such as --observe, and their environment. fencing-proxy check prints the effective configuration.',
   }
   const finish = {
-    what: 'Finish the rollout.',
+    text: 'Finish the rollout.',
     why: 'The settings of a replica have just changed. If no other follows within two minutes, this needs action.',
   }
   return {
@@ -278,7 +278,7 @@ export function describeCondition(
     detail: `The log has ${readable(event)}, since ${zonedTime(Date.parse(since), now)}.`,
     advice: hasSteps
       ? remedyFor(code, { overview })
-      : [{ what: readable(remedy, MAX_LENGTH), command }],
+      : [{ text: readable(remedy, MAX_LENGTH), command }],
   }
 }
 

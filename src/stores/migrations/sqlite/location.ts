@@ -138,7 +138,7 @@ export function openFormer({ path, root }: StoreLocation): OpenedFile | undefine
       ...(isLoss(cause) && forEarlierStore(former, isCopyError(cause) ? {} : cause.explanation)),
       ...(isCopyError(cause) && { cases: [] }),
       fact: `${lead} ${cause.explanation.fact}`,
-      oneLine: `${lead} ${cause.message}`,
+      oneLine: [`${lead} `, ...(cause.explanation.oneLine ?? [cause.message])],
     }
     if (cause instanceof LockedError) throw new LockedError(why)
     throw cause instanceof DiskError ? new DiskError(why) : new StoreError(why)

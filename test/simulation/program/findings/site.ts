@@ -149,7 +149,7 @@ export class Site {
   async look(slot: Slot): Promise<View> {
     const overview = JSON.parse(await this.#get(slot, '/overview')) as Overview
     const screen = { columns: undefined, colours: false }
-    const show = (status: Status) => showStatus(status, (command) => command, screen)
+    const show = (status: Status) => showStatus(status, {}, screen)
     const [text, verboseText] = [show(summarizeStatus(overview)), show(describeStatus(overview))]
     const needsAction = overview.findings.some(({ severity }) => severity === 'action')
     return {
