@@ -1094,6 +1094,24 @@ components:
         waitsForStore:
           type: string
           description: 'Only in `/healthz`: the type of the store, if the proxy has found none, and has admitted nothing since its start.'
+    TrialWrite:
+      description: A write that a route fences or observes.
+      type: object
+      required:
+        - method
+        - path
+        - scope
+        - isDeclared
+      properties:
+        method:
+          type: string
+        path:
+          type: string
+        scope:
+          type: string
+        isDeclared:
+          type: boolean
+          description: Whether the write must name its scope in a header.
     Settings:
       type: object
       required:
@@ -2568,6 +2586,12 @@ components:
           type: string
         upstream:
           type: string
+        listener:
+          type: string
+          description: 'Where writes reach the proxy from its own machine: a URL, or `unix:` and a path.'
+        trialWrite:
+          $ref: '#/components/schemas/TrialWrite'
+          description: Absent if a scope has a mark, or if no write is known that needs only a token.
         trouble:
           type: string
           description: Why the proxy currently refuses some requests, if it does.

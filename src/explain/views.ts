@@ -128,11 +128,18 @@ export interface WriteView extends Raiser {
 /** The maximum number of busy scopes in an overview. */
 export const MOST_BUSY = 100
 
+/** The maximum number of recent entries of each event and result, so that no kind displaces another. */
+export const MOST_RECENT = 100
+
 /** `GET /overview`: the overall status, and the scopes that need attention. */
 export interface Overview {
   readonly now: string
   readonly version: string
   readonly upstream: string
+  /** Where writes reach the proxy from its own machine: a URL, or `unix:` and a path. */
+  readonly listener?: string | undefined
+  /** Absent if a scope has a mark, or if no write is known that needs only a token. */
+  readonly trialWrite?: TrialWrite | undefined
   /** Why the proxy currently refuses some requests, if it does. */
   readonly trouble?: string
   /** How many scopes have a mark. */
@@ -178,6 +185,15 @@ export interface RefusedRequests {
   readonly leases: number
   /** A few of the names that were refused, and that no route allows. */
   readonly names: readonly string[]
+}
+
+/** A write that a route fences or observes. */
+export interface TrialWrite {
+  readonly method: string
+  readonly path: string
+  readonly scope: string
+  /** Whether the write must name its scope in a header. */
+  readonly isDeclared: boolean
 }
 
 /** How the responding proxy was started. Contains no credentials. */

@@ -4,11 +4,14 @@
 import { render } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Overview } from '../explain/views.ts'
-import { groupScopes, type Group } from '../explain/scope/summary.ts'
+import { groupScopes } from '../explain/scope/summary.ts'
 import { describeStatus } from '../explain/status/status.ts'
 import { readable, zoneAt } from '../explain/words.ts'
 import { Place, Remedies } from './advice.tsx'
+import { keepFocus } from './focus.ts'
+import { Groups } from './groups.tsx'
 import { follow, type Responses } from './live.ts'
+import { linkTo, scopeInUrl } from './location.ts'
 import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
 import { Sign } from './sign.tsx'
@@ -16,45 +19,46 @@ import { Deployment, Detail, Problems } from './status.tsx'
 import { stepsOf } from './steps.ts'
 import { second } from './time.ts'
 
-/** The scope in the URL fragment, which makes scopes linkable. */
-function chosenScope(): string | undefined {
-  const name = location.hash.slice(1)
-  if (name === '') return undefined
-  try {
-    return decodeURIComponent(name)
-  } catch {
-    return name
+/** The scope in the URL. If there is none, puts the most urgent one there, so that it stays open. */
+function scopeToRead(overview: Overview): string | undefined {
+  if (scopeInUrl() === undefined) {
+    const first = groupScopes(overview)[0]?.scopes[0]
+    if (first !== undefined) history.replaceState(null, '', linkTo(first.scope))
   }
+  return scopeInUrl()
 }
 
-function linkTo(scope: string): string {
-  return `#${encodeURIComponent(scope.toWellFormed()).replaceAll('%2F', '/')}`
-}
+/** The height that the verdict and a short timeline need. */
+const SCOPE_PX = 320
 
-/** The default selection is the first scope. It stays selected while it is in the first group. */
-function firstScope(groups: readonly Group[], before: string | undefined): string | undefined {
-  const scopes = groups[0]?.scopes ?? []
-  return scopes.some(({ scope }) => scope === before) ? before : scopes[0]?.scope
+/** Scrolls only if it must, because that moves the headline out of view. */
+function bringIntoView(heading: HTMLElement): void {
+  const { top } = heading.getBoundingClientRect()
+  if (top < 0 || top > innerHeight - SCOPE_PX) heading.scrollIntoView()
 }
 
 function Page() {
   const [responses, setResponses] = useState<Responses>()
   /** Why the proxy does not respond. */
   const [lost, setLost] = useState<string>()
-  const [chosen, setChosen] = useState(chosenScope)
+  /** A new object each time that the reader asks for a scope, even for the same one. */
+  const [chosen, setChosen] = useState({ scope: scopeInUrl() })
   const heading = useRef<HTMLHeadingElement>(null)
 
+  const open = () => setChosen({ scope: scopeInUrl() })
+  const choose = (scope: string) => {
+    if (scope === scopeInUrl()) open()
+    else location.hash = linkTo(scope)
+  }
+
   useEffect(() => {
-    let shown: string | undefined
-    const choose = (overview: Overview) =>
-      (shown = chosenScope() ?? firstScope(groupScopes(overview), shown))
     const take = (latest: Responses) => {
       setResponses(latest)
       setLost(undefined)
     }
-    const readNow = follow(choose, take, setLost)
+    const readNow = follow(scopeToRead, take, setLost)
     addEventListener('hashchange', () => {
-      setChosen(chosenScope())
+      open()
       readNow()
     })
   }, [])
@@ -62,26 +66,35 @@ function Page() {
   // Moves the focus as an in-page link would, for screen readers and the Tab key.
   const isOpen = useRef(false)
   useEffect(() => {
-    if (isOpen.current) heading.current?.focus()
+    if (isOpen.current) heading.current?.focus({ preventScroll: true })
     isOpen.current = true
   }, [chosen])
+
+  const name = chosen.scope ?? responses?.name
+  const isLoaded = name === responses?.name
+  // The page has its full height only once the scope is there.
+  useEffect(() => {
+    if (chosen.scope !== undefined && heading.current !== null) bringIntoView(heading.current)
+  }, [chosen, isLoaded])
 
   const status = responses && describeStatus(responses.overview, true)
   const now = responses && Date.parse(responses.overview.now)
   const title = lost === undefined ? status?.headline.title : noResponse(now)
   useEffect(() => {
-    document.title = title === undefined ? 'fencing-proxy' : `${title} fencing-proxy`
-  }, [title])
+    const parts = [name && readable(name), title, 'fencing-proxy']
+    document.title = parts.filter((part) => part !== undefined).join(' · ')
+  }, [name, title])
   const state = lost === undefined ? status?.headline.severity : 'unknown'
   const isOld = lost !== undefined
-  const name = chosen ?? responses?.name
   const found = responses?.scope
   const view = found === undefined || 'detail' in found ? undefined : found
   const steps = responses && status && stepsOf(responses.overview, status.advice, view)
   const deployment = status && <Deployment status={status} />
-  // The scopes come before the deployment if the reader has chosen one, or if the headline is about
-  // scopes.
-  const isAboutScopes = chosen !== undefined || 'scopes' in (responses?.overview.findings[0] ?? {})
+  // The scopes come before the deployment once the reader has chosen one, or the headline has been
+  // about scopes. They stay there, so that the open scope does not move when its finding ends.
+  const areScopesFirst = useRef(false)
+  areScopesFirst.current ||=
+    chosen.scope !== undefined || 'scopes' in (responses?.overview.findings[0] ?? {})
 
   return (
     <Place.Provider value={responses?.overview.launch?.storeFlags ?? []}>
@@ -91,7 +104,7 @@ function Page() {
           {responses && <span> in front of {readable(responses.overview.upstream)}</span>}
           {now !== undefined && <span>, times in {zoneAt(now)}</span>}
         </p>
-        <Search choose={(scope) => (location.hash = linkTo(scope))} />
+        <Search responses={responses} choose={choose} />
       </header>
       <main class={isOld ? 'old' : undefined}>
         <section class="state">
@@ -119,13 +132,14 @@ function Page() {
           )}
         </section>
         {steps && <Remedies steps={steps} isOld={isOld} />}
-        {!isAboutScopes && deployment}
-        {responses && <Groups groups={groupScopes(responses.overview)} current={name} />}
+        {!areScopesFirst.current && deployment}
+        {responses && <Groups overview={responses.overview} current={name} reopen={open} />}
         <article aria-labelledby="scope" hidden={name === undefined}>
           <h2 id="scope" ref={heading} tabIndex={-1}>
             {name !== undefined && readable(name, 200)}
           </h2>
-          {responses && found && steps && responses.name === name && now !== undefined && (
+          {!isLoaded && !isOld && <p class="say">Loading…</p>}
+          {responses && found && steps && isLoaded && now !== undefined && (
             <Scope
               key={name}
               found={found}
@@ -136,7 +150,7 @@ function Page() {
             />
           )}
         </article>
-        {isAboutScopes && deployment}
+        {areScopesFirst.current && deployment}
       </main>
     </Place.Provider>
   )
@@ -146,28 +160,7 @@ function noResponse(since: number | undefined): string {
   return since === undefined ? 'No response from the proxy.' : `No response since ${second(since)}.`
 }
 
-function Groups({ groups, current }: { groups: readonly Group[]; current: string | undefined }) {
-  return (
-    <nav aria-label="Scopes">
-      {groups.length > 0 && <h2>Scopes</h2>}
-      {groups.map(({ title, tone, scopes }) => (
-        <section key={title}>
-          <h3>{title}</h3>
-          <ul>
-            {scopes.map(({ scope, text }) => (
-              <li key={scope}>
-                <a href={linkTo(scope)} aria-current={scope === current || undefined}>
-                  <span class={`dot ${tone ?? ''}`} />
-                  <span class="name">{readable(scope)}</span>
-                  <span class="say">{text}</span>
-                </a>
-              </li>
-            ))}
-          </ul>
-        </section>
-      ))}
-    </nav>
-  )
-}
-
+// The browser would restore a position before the page has its content.
+history.scrollRestoration = 'manual'
 render(<Page />, document.body)
+keepFocus()

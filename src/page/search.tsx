@@ -1,41 +1,106 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
-import type { ScopeList } from '../explain/views.ts'
+import type { ScopeList, ScopeRow } from '../explain/views.ts'
 import { readable } from '../explain/words.ts'
-import { get } from './live.ts'
+import { get, type Responses } from './live.ts'
+import { findMatches } from './matches.ts'
 
-const MOST = 8
+const MOST_SHOWN = 8
+const MOST_RANKED = 100
 const TYPING_MS = 150
 
-/** Finds scopes by their names and their holders. */
-export function Search({ choose }: { choose: (scope: string) => void }) {
-  const [text, setText] = useState('')
-  const [found, setFound] = useState<ScopeList>()
-  const [at, setAt] = useState(0)
-  const input = useRef<HTMLInputElement>(null)
-  const scopes = found?.scopes ?? []
+/** The scopes with a mark that match a query. */
+interface Stored {
+  readonly query: string
+  readonly rows: readonly ScopeRow[]
+  /** Says that rows may be missing. */
+  readonly caveat?: string | undefined
+}
 
+async function searchStore(query: string, signal: AbortSignal): Promise<Stored> {
+  const text = encodeURIComponent(query)
+  try {
+    // The store lists by name, so the exact name may come after the rows that contain it.
+    const [exact, { scopes, next, trouble }] = await Promise.all([
+      get<ScopeList>(`scopes?prefix=${text}&limit=1`, signal),
+      get<ScopeList>(`scopes?q=${text}&limit=${MOST_RANKED}`, signal),
+    ])
+    const rows = [...exact.scopes, ...scopes]
+    if (trouble !== undefined) return { query, rows, caveat: `Scopes may be missing: ${trouble}.` }
+    if (next === null) return { query, rows }
+    return { query, rows, caveat: 'More scopes may match. Type the whole name.' }
+  } catch {
+    return { query, rows: [], caveat: 'The search has failed, so scopes may be missing.' }
+  }
+}
+
+/** The last response, which is for an earlier query while the next one is pending. */
+function useStored(query: string): Stored | undefined {
+  const [stored, setStored] = useState<Stored>()
   useEffect(() => {
-    const query = text.trim()
     if (query === '') {
-      setFound(undefined)
+      setStored(undefined)
       return
     }
     const left = new AbortController()
     const timer = setTimeout(() => {
-      get<ScopeList>(`scopes?q=${encodeURIComponent(query)}&limit=${MOST}`, left.signal).then(
-        (list) => {
-          setFound(list)
-          setAt(0)
-        },
-        // The rest of the page reports that the proxy is unreachable.
-        () => undefined,
-      )
+      void searchStore(query, left.signal).then((found) => {
+        if (!left.signal.aborted) setStored(found)
+      })
     }, TYPING_MS)
     return () => {
       clearTimeout(timer)
       left.abort()
     }
-  }, [text])
+  }, [query])
+  return stored
+}
+
+function describeRest(count: number, { caveat }: Stored): string {
+  if (caveat !== undefined) return caveat
+  if (count === 0) return 'No scope or holder matches.'
+  return count > MOST_SHOWN ? `And ${count - MOST_SHOWN} more. Type more of the name.` : ''
+}
+
+interface SearchProps {
+  readonly responses: Responses | undefined
+  readonly choose: (scope: string) => void
+}
+
+/** Finds scopes by their names, and by the names of their clients. */
+export function Search({ responses, choose }: SearchProps) {
+  const [text, setText] = useState('')
+  const [hasFocus, setFocus] = useState(false)
+  /** The scope that the arrow keys have selected. */
+  const [selected, setSelected] = useState<string>()
+  const [isSubmitted, setSubmitted] = useState(false)
+  const input = useRef<HTMLInputElement>(null)
+  const query = text.trim()
+  const stored = useStored(query)
+  const isPending = stored?.query !== query
+  const matches = findMatches(hasFocus ? query : '', stored?.rows ?? [], responses)
+  const scopes = matches.slice(0, MOST_SHOWN)
+  const at = Math.max(
+    0,
+    scopes.findIndex(({ scope }) => scope === selected),
+  )
+
+  const type = (typed: string) => {
+    setText(typed)
+    setSelected(undefined)
+    setSubmitted(false)
+  }
+  const take = (scope: string) => {
+    type('')
+    choose(scope)
+  }
+
+  // Enter waits for the response to what was typed, which may have a better match.
+  useEffect(() => {
+    if (!isSubmitted || (isPending && selected === undefined)) return
+    setSubmitted(false)
+    const match = scopes[at]
+    if (match !== undefined) take(match.scope)
+  })
 
   useEffect(() => {
     const focus = (event: KeyboardEvent) => {
@@ -47,26 +112,21 @@ export function Search({ choose }: { choose: (scope: string) => void }) {
     return () => document.removeEventListener('keydown', focus)
   }, [])
 
-  const take = (scope: string | undefined) => {
-    if (scope === undefined) return
-    setText('')
-    setFound(undefined)
-    choose(scope)
-  }
   const onKey = (event: KeyboardEvent) => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key]
-    if (event.key === 'Escape') setText('')
+    if (event.key === 'Escape') type('')
     if (step === undefined || scopes.length === 0) return
     event.preventDefault()
-    setAt((at + step + scopes.length) % scopes.length)
+    setSelected(scopes.at((at + step) % scopes.length)?.scope)
   }
+  const rest = isPending ? 'Searching…' : describeRest(matches.length, stored)
 
   return (
     <form
       role="search"
       onSubmit={(event) => {
         event.preventDefault()
-        take(scopes[at]?.scope)
+        setSubmitted(true)
       }}
     >
       <input
@@ -84,28 +144,29 @@ export function Search({ choose }: { choose: (scope: string) => void }) {
         autocapitalize="none"
         spellcheck={false}
         value={text}
-        onInput={(event) => setText(event.currentTarget.value)}
+        onInput={(event) => type(event.currentTarget.value)}
         onKeyDown={onKey}
-        onBlur={() => setFound(undefined)}
+        onFocus={() => setFocus(true)}
+        onBlur={() => setFocus(false)}
       />
-      <ul id="found" role="listbox" aria-label="Scopes" hidden={scopes.length === 0}>
-        {scopes.map(({ scope, holder }, i) => (
-          <li
-            key={scope}
-            id={`found-${i}`}
-            role="option"
-            aria-selected={i === at}
-            onPointerDown={(event) => event.preventDefault()}
-            onClick={() => take(scope)}
-          >
-            <span class="name">{readable(scope)}</span>
-            {holder !== undefined && <span class="say">held by {readable(holder)}</span>}
-          </li>
-        ))}
-      </ul>
-      <p class="none" role="status">
-        {found !== undefined && scopes.length === 0 && 'No scope or holder matches.'}
-      </p>
+      <div class="results">
+        <ul id="found" role="listbox" aria-label="Scopes" hidden={scopes.length === 0}>
+          {scopes.map(({ scope, note }, i) => (
+            <li
+              key={scope}
+              id={`found-${i}`}
+              role="option"
+              aria-selected={i === at}
+              onPointerDown={(event) => event.preventDefault()}
+              onClick={() => take(scope)}
+            >
+              <span class="name">{readable(scope)}</span>
+              {note !== undefined && <span class="say">{note}</span>}
+            </li>
+          ))}
+        </ul>
+        <p role="status">{hasFocus && query !== '' && rest}</p>
+      </div>
     </form>
   )
 }

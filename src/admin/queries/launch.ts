@@ -47,6 +47,13 @@ function storeFlagsOf(file: string | undefined, { store, data }: Config): string
   return isInData ? [...flags, '--data', resolve(data)] : flags
 }
 
+/** Undefined if the system chooses the port. */
+export function describeListener(config: Config): string | undefined {
+  const { listen } = config
+  if ('path' in listen) return `unix:${listen.path}`
+  return listen.port === 0 ? undefined : localUrlOf(config)
+}
+
 /**
  * The URL for `run`. If the proxy listens on a Unix socket, which `run` cannot use, returns a
  * placeholder: only the user knows the URL in front of that socket.

@@ -26,11 +26,12 @@ import type { Trouble } from '../../evidence/trouble.ts'
 import type { AdminContext } from '../dependencies.ts'
 import { askAll } from '../peers/client.ts'
 import { troubleOf, reportFailure, reportStore } from '../probes.ts'
-import { MOST_BUSY, type Overview, type ScopeView } from '../../explain/views.ts'
+import { MOST_BUSY, MOST_RECENT, type Overview, type ScopeView } from '../../explain/views.ts'
 import { historyOf, withHolders } from './compose.ts'
-import { describeLaunch } from './launch.ts'
-import { condense, MAX_RECENT } from './recent.ts'
+import { describeLaunch, describeListener } from './launch.ts'
+import { condense } from './recent.ts'
 import { viewScopes } from './scopes.ts'
+import { findTrialWrite } from './trial-write.ts'
 
 /** Enough history for a diagnosis to name a scope's owners. */
 const ENTRIES = 30
@@ -100,6 +101,9 @@ export async function overviewOf(context: AdminContext): Promise<Overview> {
     now: new Date(evidence.now).toISOString(),
     version: version(),
     upstream: formatUpstream(config),
+    listener: describeListener(config),
+    // An invented write must not meet the scopes of real workers.
+    trialWrite: total === 0 ? findTrialWrite(config, routes, context.leasable) : undefined,
     ...(trouble !== undefined && { trouble: trouble.text }),
     total,
     leases: config.leases !== undefined,
@@ -142,7 +146,7 @@ type Lately = Awaited<ReturnType<typeof readLately>>
 async function readLately(context: AdminContext) {
   const now = Date.now()
   let trouble: HistoryReport = {}
-  const find = (events: readonly HistoryEvent[], periodMs = RECENT_MS, limit = 10 * MAX_RECENT) =>
+  const find = (events: readonly HistoryEvent[], periodMs = RECENT_MS, limit = 10 * MOST_RECENT) =>
     askAll(context, 'history', { events, since: Math.max(0, now - periodMs), limit })
       .then(({ replies }) => historyOf(replies).slice(0, limit))
       .catch((error: unknown) => {

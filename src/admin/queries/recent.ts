@@ -6,10 +6,8 @@ import type { Routes } from '../../core/routing/route.ts'
 import type { HistoryEntry } from '../../evidence/history/history.ts'
 import { shapeOf } from '../../evidence/records/refusal-table.ts'
 import { senderOf } from '../../explain/scope/owners.ts'
-import type { RecentEntry } from '../../explain/views.ts'
+import { MOST_RECENT, type RecentEntry } from '../../explain/views.ts'
 
-/** How many entries of each event and result are returned. So no kind can displace another. */
-export const MAX_RECENT = 100
 const MAX_UNMATCHED = 10
 
 /** `entries` are newest first. */
@@ -23,7 +21,7 @@ export function condense(
   )
   return groupBy(current, ({ event, result }) => `${event} ${result}`).flatMap((ofKind) =>
     groupBy(ofKind, subjectOf)
-      .slice(0, isUnmatched(ofKind[0]) ? MAX_UNMATCHED : MAX_RECENT)
+      .slice(0, isUnmatched(ofKind[0]) ? MAX_UNMATCHED : MOST_RECENT)
       .map(merge),
   )
 }

@@ -1,7 +1,7 @@
 /** Builds the lists of scopes on the page. `../status/` builds the overall status. */
 import { groupBy } from '../../base/lists.ts'
 import { nameReason } from '../findings/wording.ts'
-import type { Overview, RecentEntry } from '../views.ts'
+import { MOST_BUSY, MOST_RECENT, type Overview, type RecentEntry } from '../views.ts'
 import { ago, andOthers, countOf, duration, readable, type Tone } from '../words.ts'
 import { causeOf, nounOf, TAKES_OVER, wasLetThrough } from './entries.ts'
 import { senderOf } from './owners.ts'
@@ -20,9 +20,6 @@ interface Line {
   readonly scope: string
   readonly text: string
 }
-
-/** Limits each list of past events. */
-const MAX_LINES = 10
 
 /**
  * The groups that have a scope, the most urgent first. Each scope is in the first group that it
@@ -64,6 +61,12 @@ export function groupScopes(overview: Overview): Group[] {
   })
 }
 
+/** Whether the overview has reached a limit, so that the groups may lack scopes. */
+export function mayOmitScopes({ busy, recent }: Overview): boolean {
+  const kinds = groupBy(recent, ({ event, result }) => `${event} ${result}`)
+  return busy.length >= MOST_BUSY || kinds.some(({ length }) => length >= MOST_RECENT)
+}
+
 function wasRefused(entry: RecentEntry): boolean {
   return causeOf(entry) !== undefined && !wasLetThrough(entry)
 }
@@ -78,7 +81,7 @@ function describeState({ view, now, blocker, waiting: [first] }: Situation): str
 /** Describes the newest entry of each scope. The scope's own history lists the other entries. */
 function describeRecent(entries: readonly RecentEntry[], now: number): Line[] {
   const newestFirst = entries.toSorted((a, b) => b.until.localeCompare(a.until))
-  const lines = groupBy(newestFirst, ({ scope }) => scope).flatMap(([entry]) => {
+  return groupBy(newestFirst, ({ scope }) => scope).flatMap(([entry]) => {
     const { scope, count, senders, until } = entry
     const cause = causeOf(entry)
     const who =
@@ -87,5 +90,4 @@ function describeRecent(entries: readonly RecentEntry[], now: number): Line[] {
         : `${countOf(count, nounOf([entry]))} of ${andOthers(senderOf(entry), senders)}, ${nameReason(cause)}`
     return scope === undefined ? [] : { scope, text: `${who}, ${ago(until, now)}` }
   })
-  return lines.slice(0, MAX_LINES)
 }

@@ -185,8 +185,8 @@ describe("the operator's page", { skip: withoutBrowser }, () => {
     const { page } = await open(t)
     await page.locator('article .todo').waitFor()
     await page.keyboard.press('/')
-    await page.keyboard.type('jobs/')
-    await page.getByRole('option').first().waitFor()
+    await page.keyboard.type('jobs/20')
+    await page.getByRole('option').nth(1).waitFor()
     await page.keyboard.press('ArrowDown')
     await page.keyboard.press('Enter')
 

@@ -14,6 +14,7 @@ import {
 } from '../../../evidence/records/types.ts'
 import { inSequence, type Advice } from '../../remedies/advice.ts'
 import { serveCommand } from '../../remedies/commands.ts'
+import { adviseFirstWrite, SEND_TRAFFIC } from '../../remedies/first-write.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
 import type { Overview, RecentEntry } from '../../views.ts'
 import {
@@ -93,7 +94,7 @@ function withoutSuccess(observed: readonly RouteRecord[]): NotEnforcing['without
 
 export function describeNothingFenced(
   { since, writes }: NothingFencedYet,
-  _: Overview,
+  overview: Overview,
   now: number,
 ): Described {
   const time = zonedTime(Date.parse(since), now)
@@ -101,7 +102,7 @@ export function describeNothingFenced(
     return {
       title: 'No write yet.',
       text: `None has come through the proxy since ${time}.`,
-      advice: [],
+      advice: adviseFirstWrite(overview),
     }
   return {
     title: 'No write is known to work with these settings.',
@@ -125,8 +126,6 @@ const ALL_PASS: Described = {
   ],
 }
 
-const SEND_TRAFFIC = 'Send the traffic of all workers through the proxy, and look here again.'
-
 export function describeNotEnforcing(
   finding: NotEnforcing,
   overview: Overview,
@@ -139,7 +138,7 @@ export function describeNotEnforcing(
       ? 'Not enforcing yet.'
       : `${capitalized(counted(observing, 'route'))} ${observing === 1 ? 'does' : 'do'} not enforce yet.`
   if (writes === 0)
-    return { title, text: 'No write has been observed yet.', advice: [{ text: SEND_TRAFFIC }] }
+    return { title, text: 'No write has been observed yet.', advice: adviseFirstWrite(overview) }
   const share = `${wouldRefuse === 0 ? 'none' : thousands(wouldRefuse)} of ${countOf(writes, 'observed write')}`
   const last = until === undefined ? '' : `, the last ${ago(until, now)}`
   const passing = isPassing && until !== undefined ? zonedTime(Date.parse(until), now) : undefined

@@ -1,0 +1,65 @@
+/** The lists of scopes. */
+import { useState } from 'preact/hooks'
+import { groupScopes, mayOmitScopes, type Group } from '../explain/scope/summary.ts'
+import type { Overview } from '../explain/views.ts'
+import { readable } from '../explain/words.ts'
+import { linkTo } from './location.ts'
+
+/** How many scopes a group shows until it is expanded. It also shows the open scope. */
+const FIRST = 10
+
+interface Selection {
+  readonly current: string | undefined
+  /** Called at a click on the link of `current`, which does not change the URL. */
+  readonly reopen: () => void
+}
+
+export function Groups({ overview, ...selection }: Selection & { readonly overview: Overview }) {
+  const groups = groupScopes(overview)
+  return (
+    <nav aria-label="Scopes">
+      {groups.length > 0 && <h2>Scopes</h2>}
+      {groups.map((group) => (
+        <List key={group.title} group={group} {...selection} />
+      ))}
+      {groups.length > 0 && mayOmitScopes(overview) && (
+        <p class="say">
+          There may be more. Use the search, or list them with <b>fencing-proxy scopes</b> and{' '}
+          <b>fencing-proxy history</b>.
+        </p>
+      )}
+    </nav>
+  )
+}
+
+function List({ group, current, reopen }: Selection & { readonly group: Group }) {
+  const { title, tone, scopes } = group
+  const [isExpanded, setExpanded] = useState(false)
+  const first = scopes.filter(({ scope }, i) => i < FIRST || scope === current)
+  const more = scopes.length - first.length
+  return (
+    <section>
+      <h3>{title}</h3>
+      <ul>
+        {(isExpanded ? scopes : first).map(({ scope, text }) => (
+          <li key={scope}>
+            <a
+              href={linkTo(scope)}
+              aria-current={scope === current || undefined}
+              onClick={scope === current ? reopen : undefined}
+            >
+              <span class={`dot ${tone ?? ''}`} />
+              <span class="name">{readable(scope)}</span>
+              <span class="say">{text}</span>
+            </a>
+          </li>
+        ))}
+      </ul>
+      {more > 0 && (
+        <button type="button" aria-expanded={isExpanded} onClick={() => setExpanded(!isExpanded)}>
+          {isExpanded ? 'Show fewer' : `and ${more} more`}
+        </button>
+      )}
+    </section>
+  )
+}
