@@ -1651,6 +1651,9 @@ components:
         replica:
           type: string
           description: Set if all these requests came to one replica other than the responding one.
+        isOutdated:
+          type: boolean
+          description: The settings have changed since the last of these requests. The finding is then a warning.
         writes:
           type: number
           description: How many recent writes were judged. `count` of them have not worked.
@@ -1720,6 +1723,9 @@ components:
         replica:
           type: string
           description: Set if all these requests came to one replica other than the responding one.
+        isOutdated:
+          type: boolean
+          description: The settings have changed since the last of these requests. The finding is then a warning.
         writes:
           type: number
           description: How many recent writes were judged. `count` of them have not worked.
@@ -1783,6 +1789,9 @@ components:
         replica:
           type: string
           description: Set if all these requests came to one replica other than the responding one.
+        isOutdated:
+          type: boolean
+          description: The settings have changed since the last of these requests. The finding is then a warning.
         kind:
           const: leases_refused
         senders:
@@ -2093,6 +2102,9 @@ components:
         replacement:
           $ref: '#/components/schemas/Suggestion'
           description: 'Set if the present scopes cannot cover the writes: one route to replace all routes that fence.'
+        hasRoute:
+          type: boolean
+          description: A route has been added for these writes since, so there are no suggestions.
         isEnforcing:
           type: boolean
           description: Whether any route enforces. Renaming scopes would then let former owners write again.
@@ -2393,7 +2405,10 @@ components:
           description: The name that the writes declared, if it is not allowed.
         isRest:
           type: boolean
-          description: Whether the records had no room to list these writes. The fields above then describe only the last of them. Those fields are empty if the writes are old, or if the routes have changed.
+          description: Whether the records had no room to list these writes. The fields above then describe only the last of them. Those fields are empty if the writes are old.
+        isOutdated:
+          type: boolean
+          description: The writes were observed, and the settings have since given them a route or let them pass.
         count:
           type: number
         since:

@@ -37,9 +37,9 @@ test('a change outdates the recent writes of the routes that it concerns', () =>
   const all = Object.keys(KEYS)
   for (const [change, expected] of [
     [{ routes: [PASSING, { path: JOBS, settle: '1m', settleAfter: [504], staleStatus: 412 }] }, []],
-    [{ routes: [PASSING, { path: JOBS, scope: '/j/{job}' }] }, ['fencing', 'others']],
-    [{ routes: [{ ...PASSING, methods: ['PUT'] }, { path: JOBS }] }, ['passing', 'others']],
-    [{ routes: [...routes, { path: '/files/{f}' }] }, ['others']],
+    [{ routes: [PASSING, { path: JOBS, scope: '/j/{job}' }] }, ['fencing', 'none', 'others']],
+    [{ routes: [{ ...PASSING, methods: ['PUT'] }, { path: JOBS }] }, all],
+    [{ routes: [...routes, { path: '/files/{f}' }] }, ['none', 'others']],
     [{ routes, unmatchedWrites: 'pass' }, ['none']],
     [{ routes, upstream: 'http://127.0.0.1:2' }, all],
     [{ routes, upstream: { url: 'http://127.0.0.1:1', host: 'api' } }, all],
@@ -74,28 +74,5 @@ test('a record has the mode of its route, and none if that was removed', () => {
       Object.values(KEYS).map((key) => settings.modeOf(key)),
       expected,
     )
-  }
-})
-
-test('an example has the route and the refusal that its method and path decide', () => {
-  const declaring = { path: '/files/**', declare: ['a'] }
-  const lenient = {
-    routes: [{ ...declaring, missingToken: 'pass', missingScope: 'pass' }],
-    unmatchedWrites: 'pass',
-  }
-  const files = { route: declaring.path, isPass: false }
-  for (const [file, line, hasToken, key, reason, ...passes] of [
-    [{}, 'PUT /jobs/1', true, KEYS.fencing, undefined],
-    [{}, 'PUT /jobs/1', false, KEYS.fencing, 'missing'],
-    [{}, 'PUT /a/../b', true, KEYS.none, 'ambiguous'],
-    [{}, 'PUT /other', true, KEYS.none, 'unmatched'],
-    [lenient, 'PUT /other', true, KEYS.none, 'unmatched', 'unmatched'],
-    [lenient, 'PUT /files/a', false, files, 'missing', 'missing', 'unscoped'],
-    [{ routes: [declaring] }, 'PUT /files/a', true, files, undefined],
-    [{ routes: [PASSING] }, 'POST /jobs/1', false, KEYS.passing, undefined],
-  ] as const) {
-    const [method = '', path = ''] = line.split(' ')
-    const example = { method, path, hasToken, isUpgrade: false, sender: 'a' }
-    assert.deepEqual(settingsOf(file).match(example), { ...key, reason, passes }, line)
   }
 })

@@ -3,7 +3,7 @@
  * other code sees only complete records. Pure.
  */
 import { createRecentWrites } from './recent.ts'
-import type { RecordSettings } from './reclassify.ts'
+import type { RecordSettings } from '../record-settings.ts'
 import {
   STALE,
   WORKED,
@@ -23,7 +23,6 @@ export function completeRecords(stored: StoredRecords, settings: RecordSettings)
     // Records without this digest count a 4xx as a success. So their successes prove nothing, as
     // after a change of the settings.
     digest: stored.digest ?? '',
-    clientsDigest: stored.clientsDigest ?? settings.clientsDigest,
     leasesDigest: stored.leasesDigest ?? settings.leasesDigest,
     routes: stored.routes.map((route) => completeRoute(route, settings)),
     respondedAt: stored.respondedAt ?? 0,

@@ -3,7 +3,7 @@ import type { Sender } from '../../model/sender.ts'
 import type { SettleRule } from '../../model/settle.ts'
 import { ownCopy } from '../../base/text.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
-import type { RecordSettings } from './reclassify.ts'
+import type { RecordSettings } from '../record-settings.ts'
 import type { Example } from './types.ts'
 
 /** The request of a write. */

@@ -35,7 +35,6 @@ export class RecentNames {
     if (length % COMPACT_EVERY === 0) compact(writes)
   }
 
-  /** Returns the items, not copies, so that a reload can change them. */
   all(): NameWrites[] {
     return [...this.#byName.values()].flat()
   }

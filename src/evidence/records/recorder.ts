@@ -11,7 +11,6 @@ import type { Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
 import { Examples, shorten, withOwnTexts, type Describe, type RecordedWrite } from './examples.ts'
 import { InvalidRequests } from './invalid.ts'
 import { LastSeen } from './last-seen.ts'
-import { adapt } from './adapt.ts'
 import { FloorRefusals } from './below-floor.ts'
 import { completeRecords } from './complete.ts'
 import { CutOffs } from './cut-offs.ts'
@@ -20,9 +19,8 @@ import { MAX_UNLISTED, requestKey, senderKey } from './passed.ts'
 import { RefusedReads } from './reads.ts'
 import { hashOf, RecentRecorder, recentResultOf } from './recent.ts'
 import { RecentNames } from './recent-names.ts'
-import { matchText, type RecordSettings } from './reclassify.ts'
+import type { RecordSettings } from '../record-settings.ts'
 import { RefusedCounts, type RefusedKind } from './refused.ts'
-import { regroup } from './regroup.ts'
 import {
   addAnswers,
   addEarlier,
@@ -35,8 +33,9 @@ import {
 } from './route-record.ts'
 import { RefusalTable, routeKey } from './refusal-table.ts'
 import { dispositionOf, isRefusal, resultOf } from './result.ts'
-import { dropDetails } from './retention.ts'
+import { dropDetails, dropGroup } from './retention.ts'
 import { RouteRecords } from './routes.ts'
+import { applySettings } from './settings-change.ts'
 import { TimeRecorder } from './times.ts'
 import {
   FAILED_HANDSHAKES,
@@ -44,15 +43,14 @@ import {
   OVERLAPPED,
   STALE,
   type Example,
-  type FailedHandshake,
   type InvalidRequest,
-  type LeaseRecord,
   type LostMarks,
   type Records,
   type RouteKey,
   type RouteRecord,
   type RefusalGroup,
   type StoredRecords,
+  type Summary,
 } from './types.ts'
 
 const MAX_LEASE_SENDERS = 5
@@ -93,14 +91,9 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   readonly #reads = new RefusedReads()
   readonly #cutOffs = new CutOffs()
   readonly #readsWithToken = new Set<string>()
-  #since: number
+  readonly #summary: Summary
   /** The settings that the records refer to. */
   #applied: RecordSettings
-  #unreachable: Records['unreachable']
-  #respondedAt = 0
-  #leases: LeaseRecord = { lastValidAt: 0, refusals: undefined, senders: [] }
-  #lostMarks: LostMarks | undefined
-  #handshakes: FailedHandshake[] = []
 
   constructor(
     settings: () => RecordSettings,
@@ -112,8 +105,19 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.#now = now
     this.#examples = new Examples(describe)
     this.#times = new TimeRecorder(this.#examples)
-    this.#since = now()
     this.#applied = settings()
+    const { upstream, digest, leasesDigest } = this.#applied
+    this.#summary = {
+      since: now(),
+      upstream,
+      digest,
+      leasesDigest,
+      unreachable: undefined,
+      respondedAt: 0,
+      leases: { lastValidAt: 0, refusals: undefined, senders: [] },
+      lostMarks: undefined,
+      handshakes: [],
+    }
   }
 
   /**
@@ -144,7 +148,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     if (disposition !== 'fenced' && isRefusal(result)) {
       const { refusedName } = event.write
       const example = this.#examples.of(write, settings, refusedName)
-      this.#addRefusal(record, result, disposition, example, settings, now)
+      this.#addRefusal(record, result, disposition, example, now)
       if (disposition === 'refused' && !STALE.has(result))
         this.#refused.add('writes', refusedName, now)
     }
@@ -172,14 +176,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     const now = this.#now()
     const record = this.#routes.of(route, false, now)
     this.hasChanged = true
-    this.#addRefusal(
-      record,
-      OVERLAPPED,
-      'observed',
-      this.#examples.of(write, settings),
-      settings,
-      now,
-    )
+    this.#addRefusal(record, OVERLAPPED, 'observed', this.#examples.of(write, settings), now)
   }
 
   /** The upstream may have got only a part of this write's body. */
@@ -230,12 +227,16 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   recordExchange(outcome: Outcome, settings: RecordSettings): void {
     if (!this.#isCurrentUpstream(settings)) return
     if (outcome.kind === 'responded') {
-      this.#respondedAt = this.#now()
-      if (this.#unreachable === undefined) return
-      this.#unreachable = undefined
+      this.#summary.respondedAt = this.#now()
+      if (this.#summary.unreachable === undefined) return
+      this.#summary.unreachable = undefined
       this.hasChanged = true
     } else if (outcome.why === 'unreachable') {
-      this.#unreachable = extendOutage(this.#unreachable, describeCause(outcome.cause), this.#now())
+      this.#summary.unreachable = extendOutage(
+        this.#summary.unreachable,
+        describeCause(outcome.cause),
+        this.#now(),
+      )
       this.hasChanged = true
     }
   }
@@ -263,13 +264,15 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
 
   /** A TLS handshake has failed on the client's certificate. */
   recordFailedHandshake(code: string): void {
-    this.#handshakes = [...this.#handshakes, { code, at: this.#now() }].slice(-FAILED_HANDSHAKES)
+    this.#summary.handshakes = [...this.#summary.handshakes, { code, at: this.#now() }].slice(
+      -FAILED_HANDSHAKES,
+    )
     this.hasChanged = true
   }
 
   /** A request for a lease was valid and permitted, whether or not the scope was free. */
   recordValidLeaseRequest(): void {
-    this.#leases = { lastValidAt: this.#now(), refusals: undefined, senders: [] }
+    this.#summary.leases = { lastValidAt: this.#now(), refusals: undefined, senders: [] }
     this.hasChanged = true
   }
 
@@ -278,7 +281,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
    * `name` is the requested scope, if no route allows it.
    */
   recordRefusedLeaseRequest(reason: string, { client, remote }: Client, name?: string): void {
-    const leases = this.#leases
+    const leases = this.#summary.leases
     leases.refusals = extendStreak(leases.refusals, reason, this.#now())
     if (leases.senders.length === 0) leases.sendersSince = this.#now()
     leases.senders = firstSenders([...leases.senders, client ?? remote])
@@ -286,11 +289,11 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   }
 
   get lostMarks(): LostMarks | undefined {
-    return this.#lostMarks
+    return this.#summary.lostMarks
   }
 
   set lostMarks(lost: LostMarks | undefined) {
-    this.#lostMarks = lost
+    this.#summary.lostMarks = lost
     this.hasChanged = true
   }
 
@@ -298,21 +301,13 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   read(): Records {
     this.follow()
     const now = this.#now()
-    const { upstream, digest, clientsDigest, leasesDigest, keepMs } = this.#applied
+    const { keepMs } = this.#applied
     const routes = new Map(this.#routes.all().map((one) => [routeKey(one), structuredClone(one)]))
     for (const group of this.#refusals.all()) routes.get(routeKey(group))?.rows.push({ ...group })
     return {
-      since: this.#since,
-      upstream,
-      digest,
-      clientsDigest,
-      leasesDigest,
+      ...structuredClone(this.#summary),
       routes: [...routes.values()],
-      unreachable: this.#unreachable,
-      respondedAt: this.#respondedAt,
       ...this.#recent.read(now - Math.min(keepMs, LISTED_MS)),
-      leases: { ...this.#leases },
-      lostMarks: this.#lostMarks,
       readsWithToken: [...this.#readsWithToken],
       passed: this.#passed.read(now - Math.min(keepMs, NIGHTLY_MS)),
       names: this.names.read(now, keepMs),
@@ -320,7 +315,6 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       invalid: this.#invalid.read(now - Math.min(keepMs, NIGHTLY_MS)),
       recentNames: this.#recentNames.read(now, keepMs),
       refused: this.#refused.read(now, keepMs),
-      handshakes: this.#handshakes,
       reads: this.#reads.read(now, keepMs),
       cutOffs: this.#cutOffs.read(now, keepMs),
     }
@@ -330,33 +324,16 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   restore(stored: StoredRecords): void {
     this.follow()
     const earlier = completeRecords(stored, this.#applied)
+    applySettings(earlier, earlier.routes, this.#applied)
+    addEarlierSummary(this.#summary, earlier)
     this.#refused.restore(earlier.refused)
-    adapt(earlier, earlier, this.#applied)
-    this.#since = Math.min(this.#since, earlier.since)
-    this.#unreachable = continueStreak(
-      earlier.unreachable,
-      this.#unreachable,
-      this.#respondedAt > 0,
-    )
-    this.#respondedAt ||= earlier.respondedAt
-    this.#lostMarks ??= earlier.lostMarks
     for (const word of earlier.readsWithToken) this.#readsWithToken.add(word)
     if (earlier.names !== undefined) this.names.restore(earlier.names)
     this.#recentNames.restore(earlier.recentNames)
-    this.#handshakes = earlier.handshakes.concat(this.#handshakes).slice(-FAILED_HANDSHAKES)
     this.belowFloor.restore(earlier.belowFloor ?? [])
     if (earlier.invalid !== undefined) this.#invalid.restore(earlier.invalid)
     if (earlier.reads !== undefined) this.#reads.restore(earlier.reads)
     if (earlier.cutOffs !== undefined) this.#cutOffs.restore(earlier.cutOffs)
-    if (this.#leases.lastValidAt === 0) {
-      const { refusals, senders, sendersSince } = this.#leases
-      this.#leases = {
-        lastValidAt: earlier.leases.lastValidAt,
-        refusals: continueStreak(earlier.leases.refusals, refusals, false),
-        senders: firstSenders([...earlier.leases.senders, ...senders]),
-        sendersSince: earlier.leases.sendersSince ?? sendersSince,
-      }
-    }
     // The earlier groups come first, because a full table keeps its oldest groups.
     const later = this.#refusals.take()
     for (const one of earlier.routes) {
@@ -376,29 +353,23 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   follow(): void {
     const settings = this.#settings()
     if (settings !== this.#applied) {
-      const state = {
-        routes: this.#routes.all(),
-        unreachable: this.#unreachable,
-        respondedAt: this.#respondedAt,
-        leases: this.#leases,
-        recentNames: this.#recentNames.all(),
-      }
-      adapt(state, this.#applied, settings)
-      this.#unreachable = state.unreachable
-      this.#respondedAt = state.respondedAt
+      applySettings(this.#summary, this.#routes.all(), settings)
       this.#applied = settings
       this.hasChanged = true
     }
     const now = this.#now()
     const keptSince = now - settings.keepMs
-    regroup(this.#routes, this.#refusals, settings, now)
+    for (const group of this.#refusals.expire(now, settings.keepMs))
+      dropGroup(this.#routes.of(group.route, group.isPass, group.until), group)
+    const listed = new Set(this.#refusals.all().map(routeKey))
     for (const record of this.#routes.all()) {
       dropDetails(record, keptSince)
       this.#recent.compact(record.recent)
-      if (record.mode === undefined && now - record.until > NIGHTLY_MS) this.#routes.retire(record)
+      const isRemoved = record.mode === undefined && !listed.has(routeKey(record))
+      if (isRemoved && now - record.until > NIGHTLY_MS) this.#routes.retire(record)
     }
-    if ((this.#leases.sendersSince ?? now) < keptSince) this.#leases.senders = []
-    if ((this.#lostMarks?.at ?? now) < keptSince) this.#lostMarks = undefined
+    if ((this.#summary.leases.sendersSince ?? now) < keptSince) this.#summary.leases.senders = []
+    if ((this.#summary.lostMarks?.at ?? now) < keptSince) this.#summary.lostMarks = undefined
   }
 
   /** A request can outlast the reload that has replaced its upstream. */
@@ -416,15 +387,11 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     for (const name of names) this.#recentNames.add(name, event.route, result, now)
   }
 
-  /**
-   * `now` must equal the time of the `RecentWrite`, because `forgetGroup` finds that by its time.
-   */
   #addRefusal(
     { route, isPass }: RouteKey,
     reason: string,
     disposition: RefusalGroup['handling'],
     example: Example,
-    settings: RecordSettings,
     now: number,
   ): void {
     const group = {
@@ -439,10 +406,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       since: now,
       until: now,
     }
-    this.#refusals.add(group, () => {
-      const kept = withOwnTexts(example)
-      return { ...group, example: kept, placement: matchText(settings, kept) }
-    })
+    this.#refusals.add(group, () => ({ ...group, example: withOwnTexts(example) }))
   }
 
   /** Records an observed write that enforcing would have admitted. */
@@ -458,6 +422,26 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       this.#passed.add(this.#passed.get(key) > 0 ? key : ownCopy(key), at)
     if (outcome.kind === 'responded' && this.#isCurrentUpstream(settings))
       record.answers = addAnswers(record.answers, { count: 1, best: outcome.status })
+  }
+}
+
+function addEarlierSummary(summary: Summary, earlier: Summary): void {
+  summary.since = Math.min(summary.since, earlier.since)
+  summary.unreachable = continueStreak(
+    earlier.unreachable,
+    summary.unreachable,
+    summary.respondedAt > 0,
+  )
+  summary.respondedAt ||= earlier.respondedAt
+  summary.lostMarks ??= earlier.lostMarks
+  summary.handshakes = [...earlier.handshakes, ...summary.handshakes].slice(-FAILED_HANDSHAKES)
+  const { lastValidAt, refusals, senders, sendersSince } = summary.leases
+  if (lastValidAt > 0) return
+  summary.leases = {
+    ...earlier.leases,
+    refusals: continueStreak(earlier.leases.refusals, refusals, false),
+    senders: firstSenders([...earlier.leases.senders, ...senders]),
+    sendersSince: earlier.leases.sendersSince ?? sendersSince,
   }
 }
 

@@ -1,4 +1,5 @@
-import { isLaterMinute, type RefusalGroup, type RouteKey } from './types.ts'
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { isLaterMinute, LISTED_MS, type RefusalGroup, type RouteKey } from './types.ts'
 
 /**
  * The limits apply separately to each reason and disposition, and to writes with and without a
@@ -88,9 +89,18 @@ export class RefusalTable {
     ])
   }
 
-  /** Whether a new sender with the reason of `group` would find no room. */
-  isFull(group: RefusalGroup): boolean {
-    return this.#reasonOf(group).senders.size >= MAX_SENDERS
+  /**
+   * Removes and returns the groups that are older than `keepMs`, or eight days. If a reason has no
+   * room for a new sender, its groups last only 26 hours.
+   */
+  expire(now: number, keepMs: number): RefusalGroup[] {
+    const isOld = (group: RefusalGroup) => {
+      const isFull = this.#reasonOf(group).senders.size >= MAX_SENDERS
+      return now - group.until > Math.min(keepMs, isFull ? NIGHTLY_MS : LISTED_MS)
+    }
+    const old = new Set(this.all().filter(isOld))
+    if (old.size > 0) for (const group of this.take()) if (!old.has(group)) this.add(group)
+    return [...old]
   }
 
   #reasonOf(group: RefusalGroup): Reason {
@@ -108,14 +118,6 @@ export class RefusalTable {
 export function hasUnlisted({ rest, count }: RefusalGroup): boolean {
   return rest !== undefined && count > 1
 }
-
-/** A pattern that covers the group's paths. See `sharedPath` in `schema.ts`. */
-export function sharedPathOf(group: RefusalGroup): string {
-  return group.sharedPath ?? (hasUnlisted(group) ? '/**' : group.example.path)
-}
-
-/** Matches the end of a `sharedPath` whose paths differ in their number of segments. */
-export const ANY_DEPTH = /\/\*\*$/
 
 export function routeKey({ route, isPass }: RouteKey): string {
   return `${isPass} ${route}`
@@ -154,7 +156,7 @@ function addToPaths(
 ): boolean {
   const known = paths.get(pathKey(group))
   if (known !== undefined) {
-    if (isLaterMinute(group.until, known.until)) replaceExample(known, keep(group))
+    if (isLaterMinute(group.until, known.until)) known.example = keep(group).example
     addCounts(known, group)
     return true
   }
@@ -182,31 +184,9 @@ function addToOthers(
   keep: Keep,
 ): RefusalGroup {
   if (known === undefined) return { ...keep(group), rest }
-  known.sharedPath = mergePaths(sharedPathOf(group), sharedPathOf(known))
-  if (group.until > known.until) replaceExample(known, keep(group))
+  if (group.until > known.until) known.example = keep(group).example
   addCounts(known, group)
   return known
-}
-
-/**
- * Returns a pattern that covers both paths. An id in `path` is kept, and represents all ids of its
- * shape.
- */
-function mergePaths(path: string, other: string): string {
-  const segments = path.replace(ANY_DEPTH, '').split('/')
-  const others = other.replace(ANY_DEPTH, '').split('/')
-  const shared = segments.slice(0, others.length).map((segment, i) => {
-    const isAlike = segment === others[i] || shapeOf(segment) === shapeOf(others[i] ?? '')
-    return isAlike ? segment : '*'
-  })
-  const hasAnyDepth =
-    segments.length !== others.length || ANY_DEPTH.test(path) || ANY_DEPTH.test(other)
-  return (hasAnyDepth ? [...shared, '**'] : shared).join('/')
-}
-
-function replaceExample(group: RefusalGroup, { example, placement }: RefusalGroup): void {
-  group.example = example
-  group.placement = placement
 }
 
 function addCounts(group: RefusalGroup, other: RefusalGroup): void {

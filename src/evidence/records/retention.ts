@@ -4,10 +4,7 @@
  */
 import type { DroppedRefusals, RefusalGroup, RouteRecord } from './types.ts'
 
-/**
- * Removes the details of writes from before `since`. `regroup` handles the groups of refusals,
- * which are not in the record yet.
- */
+/** Removes the details of writes from before `since`. The `RefusalTable` expires its own groups. */
 export function dropDetails(record: RouteRecord, since: number): void {
   const isKept = ({ at }: { readonly at: number }) => at >= since
   record.slowest = record.slowest.filter(isKept)
@@ -19,13 +16,10 @@ export function dropDetails(record: RouteRecord, since: number): void {
   recent.tokenless = recent.tokenless.filter(({ until }) => until >= since)
 }
 
-/**
- * Adds the group's counts to `record.dropped`. `isOpen` means that enforcing may still refuse such
- * writes.
- */
-export function dropGroup(record: RouteRecord, group: RefusalGroup, isOpen: boolean): void {
+/** Adds the group's counts to `record.dropped`. */
+export function dropGroup(record: RouteRecord, group: RefusalGroup): void {
   const { reason, handling, count, since, until } = group
-  addDropped(record, { reason, handling, count, since, until, openUntil: isOpen ? until : 0 })
+  addDropped(record, { reason, handling, count, since, until, openUntil: until })
 }
 
 export function addDropped(record: RouteRecord, more: DroppedRefusals): void {

@@ -58,12 +58,8 @@ export function modeOfOtherRoutes(
     : 'observe'
 }
 
-/**
- * `count` may be negative. The sum stays at least 0, because in damaged records a group may exceed
- * the total.
- */
 export function countResult({ results }: RouteRecord, result: string, count: number): void {
-  results[result] = Math.max(0, (results[result] ?? 0) + count)
+  results[result] = (results[result] ?? 0) + count
 }
 
 /** A write that its client or a takeover has interrupted is neither a success nor a failure. */
@@ -148,6 +144,7 @@ export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
   )
   addTotals(record, earlier)
   record.lastFencedAt = Math.max(record.lastFencedAt, earlier.lastFencedAt)
+  record.outdatedUntil ??= earlier.outdatedUntil
   const [before, after] = [earlier.recent, record.recent]
   record.recent = {
     counted: [...before.counted, ...after.counted],

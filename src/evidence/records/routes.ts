@@ -1,4 +1,4 @@
-import type { RecordSettings } from './reclassify.ts'
+import type { RecordSettings } from '../record-settings.ts'
 import { addTotals, createRouteRecord } from './route-record.ts'
 import { NO_ROUTE, OTHER_ROUTES, type RouteRecord } from './types.ts'
 

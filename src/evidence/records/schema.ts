@@ -3,9 +3,8 @@
  * and sent to other replicas. All times are ms since 1970. Import their types from `types.ts`,
  * which does not load zod.
  *
- * The names of the fields are a format that other releases read. So `rows`, `handling`, `rest` and
- * `placement` keep their names, although the code speaks of groups, dispositions, others and
- * matches. A new field must be optional. If every record needs it, `complete.ts` gives it
+ * The names of the fields are a format that other releases read. So `rows`, `handling` and `rest`
+ * keep their names, although the code speaks of groups, dispositions and others. A new field must be optional. If every record needs it, `complete.ts` gives it
  * a value in the stored records that lack it.
  */
 import * as z from 'zod'
@@ -89,19 +88,14 @@ export function createSchema() {
      */
     rest: maybe(z.enum(['paths', 'senders'])),
     /**
-     * In a group with `rest`: a pattern that covers its paths. `*` matches any segment, and a final
-     * `/**` any further segments. Read it with `sharedPathOf`.
-     */
-    sharedPath: text.optional(),
-    /**
      * A write from the same minute as the group's last write. With `rest`, the last write itself.
      */
     example,
-    /** The `matchText` of the example when it was recorded. */
+    /** Nothing reads it, but 1.0.4 refuses stored records that lack it. */
     placement: text,
   })
 
-  /** Refusals without details, because they are old or the routes have changed. */
+  /** Refusals without details, because they are old. */
   const droppedRefusals = period.extend({
     reason: text,
     handling,
@@ -150,8 +144,10 @@ export function createSchema() {
      * Undefined if the settings no longer have the route. Its slow writes still count for 26 hours.
      */
     mode: maybe(mode),
-    /** The digest of the settings under which `recent` was recorded. */
+    /** See `RecordSettings.digestOf`. */
     digest: text.optional(),
+    /** The writes up to this time came under other settings than those of `digest`. */
+    outdatedUntil: time.optional(),
     recent: recentWrites.optional(),
     /** The times of the route's first and last write. */
     since: time,
@@ -209,7 +205,9 @@ export function createSchema() {
     lastValidAt: time,
     /** The refused requests since then. */
     refusals: maybe(streak),
-    /** Their first few senders. */
+    /** The requests up to this time came under other settings than those of `leasesDigest`. */
+    outdatedUntil: time.optional(),
+    /** The first few senders of `refusals`. */
     senders: z.array(text),
     /** When the first of `senders` was recorded. */
     sendersSince: time.optional(),
@@ -339,9 +337,8 @@ export function createSchema() {
     since: time,
     /** The upstream that `unreachable` and the failures refer to. */
     upstream: text,
-    /** See `RecordSettings` for these three. */
+    /** See `RecordSettings` for these two. */
     digest: text.optional(),
-    clientsDigest: text.optional(),
     leasesDigest: text.optional(),
     routes: z.array(routeRecord),
     /** The requests that could not connect to the upstream, since its last response. */

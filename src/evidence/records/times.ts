@@ -1,7 +1,7 @@
 import { announcesWork } from '../../model/settle.ts'
 import type { ForwardedWrite } from '../../core/proxy/write-event.ts'
 import { withOwnTexts, type Examples, type RecordedWrite } from './examples.ts'
-import type { RecordSettings } from './reclassify.ts'
+import type { RecordSettings } from '../record-settings.ts'
 import { addSlowWrite, isWorthKeeping } from './route-record.ts'
 import { isLaterMinute, type Example, type RouteRecord } from './types.ts'
 

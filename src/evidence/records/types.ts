@@ -12,7 +12,6 @@ export type StoredRoute = Item<StoredRecords['routes']>
 export type Records = Complete<
   Omit<StoredRecords, 'routes'> & { routes: RouteRecord[] },
   | 'digest'
-  | 'clientsDigest'
   | 'leasesDigest'
   | 'respondedAt'
   | 'owners'
@@ -21,6 +20,20 @@ export type Records = Complete<
   | 'passed'
   | 'recentNames'
   | 'refused'
+  | 'handshakes'
+>
+
+/** The part of the records that consists of plain values, and belongs to no route. */
+export type Summary = Pick<
+  Records,
+  | 'since'
+  | 'upstream'
+  | 'digest'
+  | 'leasesDigest'
+  | 'unreachable'
+  | 'respondedAt'
+  | 'leases'
+  | 'lostMarks'
   | 'handshakes'
 >
 

@@ -6,7 +6,15 @@ import { groupBy, sumBy } from '../../base/lists.ts'
 import { OVERDUE_TIMEOUTS } from '../../model/settle.ts'
 import { longestWaitMs } from '../../config/settle.ts'
 import { routeKey } from '../../evidence/records/refusal-table.ts'
-import { WAITED, WORKED, type RecentWrite, type StaleWrite } from '../../evidence/records/types.ts'
+import {
+  NO_ROUTE,
+  WAITED,
+  WORKED,
+  type RecentWrite,
+  type RouteRecord,
+  type StaleWrite,
+} from '../../evidence/records/types.ts'
+import { addedRoute, currentMode, worksOnAddedRoute } from './current-route.ts'
 import { lastTimes, latest, type Recorded } from './evidence.ts'
 
 export interface CountedWrite extends RecentWrite {
@@ -15,6 +23,8 @@ export interface CountedWrite extends RecentWrite {
   readonly replica: string | undefined
   /** `laterThan` has reduced merged writes to the last one. Others may have come just before it. */
   readonly isPartial?: true
+  /** The settings of the route have changed since this time. */
+  readonly outdatedUntil: number
 }
 
 /**
@@ -38,15 +48,25 @@ export function countedWrites(evidence: Recorded): CountedWrite[][] {
   const records = reports.flatMap(({ records, replica }) =>
     records.routes.filter(({ mode }) => mode !== undefined).map((record) => ({ record, replica })),
   )
+  const workedAt = latest(records.map(({ record }) => record.lastSuccessAt))
   // `longestWaitMs` allows one `responseTimeout` for the rest of an upload.
   const longestMs =
     longestWaitMs(config) + (OVERDUE_TIMEOUTS - 1) * config.upstream.responseTimeoutMs
   return groupBy(records, ({ record }) => routeKey(record)).map((ofRoute) => {
     const lists = ofRoute.map(({ record, replica }) => {
       const { counted, stale, tokenless } = record.recent
-      const locate = <T>(write: T) => ({ ...write, route: record.route, replica })
+      const { route, outdatedUntil = 0 } = record
+      const locate = <T>(write: T) => ({ route, replica, outdatedUntil, ...write })
       const known = tokenless.filter((one) => withToken.has(one.sender) || withToken.has(one.path))
-      return { counted: [...counted, ...known].map(locate), stale: stale.map(locate) }
+      // Writes that were forwarded without a route may have one now, where their successes count.
+      const endedAt = route === NO_ROUTE ? Math.min(outdatedUntil, workedAt) : 0
+      const routed = counted.filter(
+        ({ result, until }) => result !== 'unmatched' && until > endedAt,
+      )
+      return {
+        counted: [...routed, ...known, ...unroutedWrites(record, evidence)].map(locate),
+        stale: stale.map(locate),
+      }
     })
     const counted = lists.flatMap((list) => list.counted)
     const stale = withoutRetries(
@@ -56,6 +76,30 @@ export function countedWrites(evidence: Recorded): CountedWrite[][] {
     )
     return withoutWaits(inOrder([...counted, ...stale]), longestMs)
   })
+}
+
+/**
+ * The writes with a token that were refused for lack of a route. They come from the groups, because
+ * only their paths show whether they have a route now.
+ */
+function unroutedWrites({ rows }: RouteRecord, evidence: Recorded) {
+  return rows
+    .filter(
+      ({ reason, handling, example }) =>
+        reason === 'unmatched' && handling === 'refused' && example.hasToken,
+    )
+    .filter((group) => !worksOnAddedRoute(group, evidence))
+    .map((group) => {
+      const { reason: result, count, since, until } = group
+      const mayPass =
+        addedRoute(group, evidence) !== undefined || currentMode(group, evidence) !== 'enforce'
+      return { result, count, since, until, outdatedUntil: mayPass ? until : 0 }
+    })
+}
+
+/** The writes that have come under the present settings of their route. */
+export function currentWrites(writes: readonly CountedWrite[]): CountedWrite[] {
+  return writes.flatMap((one) => after([one], one.outdatedUntil))
 }
 
 export function inOrder<T extends RecentWrite>(writes: readonly T[]): T[] {

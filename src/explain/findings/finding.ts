@@ -126,6 +126,8 @@ interface Failed extends Judged {
   readonly reason: string
   /** Set if all these requests came to one replica other than the responding one. */
   readonly replica?: string | undefined
+  /** The settings have changed since the last of these requests. The finding is then a warning. */
+  readonly isOutdated?: boolean | undefined
 }
 
 /**
@@ -319,6 +321,8 @@ export interface NoRoute extends Listed {
    * Set if the present scopes cannot cover the writes: one route to replace all routes that fence.
    */
   readonly replacement?: Suggestion | undefined
+  /** A route has been added for these writes since, so there are no suggestions. */
+  readonly hasRoute?: boolean | undefined
   /** Whether any route enforces. Renaming scopes would then let former owners write again. */
   readonly isEnforcing?: boolean | undefined
   /** Some of the writes have come with a token. */
@@ -486,9 +490,11 @@ export interface RefusalView {
   readonly name?: string | undefined
   /**
    * Whether the records had no room to list these writes. The fields above then describe only the
-   * last of them. Those fields are empty if the writes are old, or if the routes have changed.
+   * last of them. Those fields are empty if the writes are old.
    */
   readonly isRest: boolean
+  /** The writes were observed, and the settings have since given them a route or let them pass. */
+  readonly isOutdated?: boolean | undefined
   readonly count: number
   readonly since: string
   readonly until: string

@@ -16,13 +16,16 @@ import {
   type RefusalGroup,
 } from '../../evidence/records/types.ts'
 import type { RefusedRequests } from '../views.ts'
+import { addedRoute, currentMode } from './current-route.ts'
 import { isoTime, isRecent, routeRecords, showExample, type Recorded } from './evidence.ts'
 import type { RefusalView, RouteView } from './finding.ts'
 
 /** Routes without a write are added only until the table has this many rows. */
 export const MAX_IDLE_ROUTES = 20
 
-type Listed = Omit<RefusalGroup, 'route' | 'isPass' | 'placement'>
+type Listed = Omit<RefusalGroup, 'route' | 'isPass' | 'placement'> & {
+  readonly isOutdated?: boolean
+}
 type Current = RouteRecord & { readonly mode: Mode }
 
 /** In the order of the configuration. Writes without a route come last. */
@@ -36,7 +39,7 @@ export function createRouteTable(evidence: Recorded): RouteView[] {
       return { ...record, route: OTHER_ROUTES, mode: modeOfOtherRoutes(config.routes, isPass) }
     })
   const used = groupBy(records, (record) => `${record.mode} ${routeKey(record)}`)
-  const table = used.map(mergeRoute)
+  const table = used.map((same) => mergeRoute(same, evidence))
   const listed = new Set(records.map(routeKey))
   for (const { path: route, mode } of config.routes) {
     if (table.length >= MAX_IDLE_ROUTES) break
@@ -85,7 +88,7 @@ export function countWrites({ results }: RouteRecord): number {
   return sumBy(Object.values(results), (count) => count)
 }
 
-function mergeRoute(records: readonly [Current, ...Current[]]): RouteView {
+function mergeRoute(records: readonly [Current, ...Current[]], evidence: Recorded): RouteView {
   const [{ route, mode }] = records
   const results = groupBy(
     records.flatMap((record) => Object.entries(record.results)),
@@ -102,7 +105,7 @@ function mergeRoute(records: readonly [Current, ...Current[]]): RouteView {
     (write) => write.durationMs,
   )
   const groups = records.flatMap(({ rows, dropped = [] }) => [
-    ...rows,
+    ...rows.map((group) => ({ ...group, isOutdated: isOutdated(group, evidence) })),
     ...dropped.map(withoutDetails),
   ])
   return {
@@ -122,6 +125,11 @@ function mergeRoute(records: readonly [Current, ...Current[]]): RouteView {
   }
 }
 
+function isOutdated(group: RefusalGroup, evidence: Recorded): boolean {
+  if (group.handling !== 'observed') return false
+  return addedRoute(group, evidence) !== undefined || currentMode(group, evidence) === 'pass'
+}
+
 function withoutDetails(refusals: DroppedRefusals): Listed {
   const example = { method: '', path: '', sender: '', isUpgrade: false, hasToken: false }
   return { ...refusals, rest: 'senders', example }
@@ -138,7 +146,10 @@ function groupKey({
 }
 
 function mergeGroups(groups: readonly [Listed, ...Listed[]]): RefusalView {
-  const { reason, handling, rest, example, until } = maxBy(groups, (group) => group.until)
+  const { reason, handling, rest, example, until, isOutdated } = maxBy(
+    groups,
+    (group) => group.until,
+  )
   return {
     reason,
     handling,
@@ -148,6 +159,7 @@ function mergeGroups(groups: readonly [Listed, ...Listed[]]): RefusalView {
     userAgent: example.userAgent,
     ...(example.name !== undefined && { name: example.name }),
     isRest: rest !== undefined,
+    ...(isOutdated === true && { isOutdated }),
     count: sumBy(groups, ({ count }) => count),
     since: isoTime(maxBy(groups, ({ since }) => -since).since),
     until: isoTime(until),

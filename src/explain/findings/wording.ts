@@ -22,6 +22,10 @@ export function atReplica({ replica, isLocal }: Pick<ApiFailing, 'replica' | 'is
   return isLocal === true ? 'At this replica, ' : ''
 }
 
+export function sayIfOutdated({ isOutdated }: Pick<ApiFailing, 'isOutdated'>): string {
+  return isOutdated === true ? ' The settings have changed since.' : ''
+}
+
 export function nameRequest({ method, path }: Pick<WriteExample, 'method' | 'path'>): string {
   return `${readable(method, 20)} ${readable(path, 80)}`
 }

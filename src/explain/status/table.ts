@@ -149,11 +149,11 @@ function describeRow(row: RefusalView, { mode }: RouteView, now: number): RichTe
 }
 
 function describeDisposition(
-  { handling, reason, method }: RefusalView,
+  { handling, reason, method, isOutdated }: RefusalView,
   mode: RouteView['mode'],
 ): string {
   if (handling !== 'observed') return handling
-  if (mode === 'enforce' || method === '') return 'let through earlier'
+  if (mode === 'enforce' || method === '' || isOutdated === true) return 'let through earlier'
   return reason === 'overlapped' ? 'let through' : 'would be refused'
 }
 

@@ -69,7 +69,7 @@ function load(text: string) {
   if (!loaded.ok) assert.fail(JSON.stringify(loaded))
   const { config } = loaded
   const routes = new Routes({ routes: config.routes, tokenHeader: 'fencing-token' })
-  return { config, routes, recording: createRecordSettings(config, routes) }
+  return { config, routes, recording: createRecordSettings(config) }
 }
 
 export class Recorded {

@@ -277,7 +277,7 @@ test('the recent writes are compacted before they are sent or stored', () => {
   assert.equal(recent.counted.length, RECENT_WRITES + 1)
 })
 
-test('the 4xx responses to observed writes are counted until one succeeds, or the upstream changes', () => {
+test('the 4xx responses to observed writes are counted until one succeeds, also after a reload', () => {
   const it = new Recorded({ observe: true })
   const rejectionsAfter = (...statuses: number[]) => {
     for (const status of statuses)
@@ -288,5 +288,5 @@ test('the 4xx responses to observed writes are counted until one succeeds, or th
   assert.deepEqual(rejectionsAfter(400, 500, 403), [2, '403'])
   assert.deepEqual(rejectionsAfter(399, 499), [1, '499'])
   it.reload({ observe: true, upstream: { url: 'http://127.0.0.1:1', host: 'api' } })
-  assert.deepEqual(rejectionsAfter(), [undefined, undefined])
+  assert.deepEqual(rejectionsAfter(), [1, '499'])
 })

@@ -1,6 +1,7 @@
 /** Which refusals get a group of their own. All others must be counted. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { NIGHTLY_MS } from '../../../src/base/duration.ts'
 import { sumBy } from '../../../src/base/lists.ts'
 import {
   FIRST_PATHS,
@@ -28,7 +29,7 @@ function group(example: Partial<Example> = {}, more: Partial<RefusalGroup> = {})
       sender: 'a',
       ...example,
     },
-    placement: example.path ?? '',
+    placement: '',
     count: 1,
     since: 1,
     until: 1,
@@ -87,19 +88,12 @@ test('a group spans the times of its writes, and has an example from the minute 
   ] as const) {
     const writes = [59_000, 60_000, 61_000, 5].map((at, i) => {
       const path = `/jobs/${i + 1}`
-      const shared = rest && { sharedPath: path }
-      return group({ path }, { rest, count: 2, since: at - 1, until: at, ...shared })
+      return group({ path }, { rest, count: 2, since: at - 1, until: at })
     })
-    const shared = rest && { sharedPath: '/jobs/4' }
     assert.deepEqual(tableOf(...writes).all(), [
-      group({ path: expected }, { rest, count: 8, since: 4, until: 61_000, ...shared }),
+      group({ path: expected }, { rest, count: 8, since: 4, until: 61_000 }),
     ])
   }
-})
-
-test('the unlisted paths of a group without a shared path are not taken for that of its example', () => {
-  const writes = [2, 1].map((count) => group({ path: '/jobs/1' }, { rest: 'paths', count }))
-  assert.equal(tableOf(...writes).all()[0]?.sharedPath, '/**')
 })
 
 test('each sender and each of its first programs gets a group, however many paths the others have', () => {
@@ -127,7 +121,8 @@ test('each sender and each of its first programs gets a group, however many path
 
 test('further senders are counted for each route, and leave room for other reasons', () => {
   const table = tableOf(...many(MAX_SENDERS - 1, (i) => ({ sender: `${i}` })))
-  assert.equal(table.isFull(group()), false)
+  const later = NIGHTLY_MS + 2
+  assert.deepEqual(table.expire(later, Infinity), [])
   for (const sender of ['last', 'b', 'c', 'last']) table.add(group({ sender }))
   table.add(group({}, { route: '/jobs/**' }))
   assert.deepEqual(
@@ -141,8 +136,10 @@ test('further senders are counted for each route, and leave room for other reaso
       ['/jobs/**', 'senders', 1],
     ],
   )
-  assert.equal(table.isFull(group()), true)
-  assert.equal(table.isFull(group({}, { reason: 'stale' })), false)
+  const stale = group({}, { reason: 'stale' })
+  table.add(stale)
+  table.expire(later, Infinity)
+  assert.deepEqual(table.all(), [stale])
 })
 
 test('a write that follows the removal of all groups is not lost', () => {

@@ -6,7 +6,7 @@ import { MAX_PATHS_PER_SENDER } from '../../../src/evidence/records/refusal-tabl
 import { formatRecords } from '../../../src/evidence/records/stored.ts'
 import { addDropped } from '../../../src/evidence/records/retention.ts'
 import { createRouteRecord } from '../../../src/evidence/records/route-record.ts'
-import { DAY_MS, HOUR_MS, OTHER_ROUTES } from '../../../src/evidence/records/types.ts'
+import { DAY_MS, HOUR_MS, LISTED_MS, OTHER_ROUTES } from '../../../src/evidence/records/types.ts'
 import { after, play } from '../../explain/findings/story.ts'
 import { countAll, JOBS, Recorded, TOKEN } from './recorded.ts'
 
@@ -129,26 +129,19 @@ test('dropped refusals add up by reason and disposition', () => {
   assert.deepEqual(record.dropped, [{ ...first, count: 6 }, ...others])
 })
 
-test('refusals that are dropped for their age may still be open, and those of a changed route are not', () => {
+test('refusals that are dropped for their age may still be open', () => {
   const it = new Recorded({ ...OBSERVED, history: { keep: '1d' } })
   it.record('PUT /jobs/1', 'missing', 'observed')
   assert.deepEqual(observed(play(it, '25h')), [1, 1, true])
-  const changed = new Recorded(OBSERVED)
-  changed.record('PUT /jobs/1', 'missing', 'observed')
-  changed.reload({ routes: [{ path: JOBS, mode: 'pass' }] })
-  const times = { since: changed.now, until: changed.now, openUntil: 0 }
-  assert.deepEqual(changed.recorder.read().routes[0]?.dropped, [
-    { reason: 'missing', handling: 'observed', count: 1, ...times },
-  ])
 })
 
-test('a removed route keeps its record for 26 hours, and then its totals join those of the other routes', () => {
+test('a removed route keeps its record while its refusals are listed, and then its totals join those of the other routes', () => {
   const it = after('2 x 200, missing')
   const since = it.now - 2
   it.reload({ routes: [{ path: '/files/{f}' }] })
   const totals = () =>
     it.recorder.read().routes.map((one) => [one.route, one.results, one.fenced, one.since])
-  it.now += NIGHTLY_MS
+  it.now += LISTED_MS
   assert.deepEqual(totals(), [[JOBS, { accepted: 2, missing: 1 }, 2, since]])
   it.now++
   assert.deepEqual(totals(), [[OTHER_ROUTES, { accepted: 2, missing: 1 }, 2, since]])

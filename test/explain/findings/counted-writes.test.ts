@@ -77,22 +77,13 @@ test('the owner may write at another replica, or in an earlier run', () => {
   assert.match(problems(one, other).join(), /^warning writes_refused \d+\/\d+ stale at replica 1$/)
 })
 
-test('writes without a route count only if they have a token, until a route covers them', () => {
+test('writes without a route count only if they have a token, until they work on a new route', () => {
   const it = play(after('200'), '50 x unmatched /wp-login.php', { headers: NO_TOKEN })
   assert.deepEqual(problems(it), [])
   play(it, '20 x unmatched /v2/jobs/1')
   it.reload({ routes: [{ path: JOBS }, { path: '/files/{f}' }] })
   play(it, '200')
   assert.deepEqual(problems(it), ['action writes_refused 20/20 unmatched'])
-  it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
-  assert.deepEqual(problems(it), ['warning nothing_fenced_yet'])
-})
-
-test('a new route ends the finding, also if the clock has moved while a write was recorded', () => {
-  const it = after('200')
-  let { now } = it
-  Object.defineProperty(it, 'now', { get: () => now++, set: () => undefined })
-  play(it, '20 x unmatched /v2/jobs/1')
   it.reload({ routes: [{ path: JOBS }, { path: `/v2${JOBS}` }] })
   assert.deepEqual(problems(play(it, '200 /v2/jobs/1')), [])
 })

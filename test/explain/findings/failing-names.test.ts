@@ -75,27 +75,25 @@ test('the writes of a name add up across replicas, and successes at any of them 
   assert.deepEqual(failing(one, other), [])
 })
 
-test('a restart or a reload keeps the warning, unless it changes the route or the upstream', () => {
+test('a restart or a reload keeps the warning, and one success ends it if the route or the upstream has changed', () => {
   for (const [file, isKept] of [
     [DECLARED, true],
-    [{ routes: [{ path: '/other/{id}' }, ALL] }, true],
+    [{ routes: [{ ...ALL, settle: '1m' }] }, true],
+    [{ routes: [{ path: '/other/{id}' }, ALL] }, false],
     [{ routes: [{ ...ALL, declare: ['backup', 'report'] }] }, false],
     [{ ...DECLARED, upstream: 'http://127.0.0.1:2' }, false],
   ] as const) {
     const it = tell(new Recorded(DECLARED), 'backup: 20 x 500; report: 5 x 200')
     const next = restart(it, file)
     it.reload(file)
-    for (const one of [it, next])
-      assert.deepEqual(failing(one), isKept ? ['warning backup 20/20 500'] : [])
+    for (const one of [it, next]) {
+      assert.deepEqual(failing(one), ['warning backup 20/20 500'])
+      assert.deepEqual(
+        failing(tell(one, 'backup: 200')),
+        isKept ? ['warning backup 20/21 500'] : [],
+      )
+    }
   }
-})
-
-test('a change of the clients ends the warning about a name that was forbidden', () => {
-  const it = tell(new Recorded(DECLARED), 'backup: 20 x forbidden; report: 5 x 200')
-  const records = { ...it.recorder.read(), clientsDigest: 'earlier' }
-  const next = Object.assign(new Recorded(DECLARED), { now: it.now })
-  next.recorder.restore(records)
-  assert.deepEqual([failing(it), failing(next)], [['warning backup 20/20 forbidden'], []])
 })
 
 test('the warning does not name the sender of another name', () => {

@@ -292,14 +292,17 @@ test('a scanner is not named among the senders of writes without a route', () =>
   ])
 })
 
-test('the finding outlasts a restart, and ends when its own route changes', () => {
+test('the finding outlasts a restart, and needs no action after its own route has changed', () => {
   const it = after('200 /files/a, 1000 x 401', SETTINGS)
   const failing = 'action writes_failing 1000/1000 401'
   assert.deepEqual(problems(restart(it, SETTINGS)), [failing])
   it.reload({ ...SETTINGS, routes: [{ path: JOBS }] })
   assert.deepEqual(problems(it), [failing, 'warning nothing_fenced_yet'])
   it.reload({ ...SETTINGS, routes: [{ path: JOBS, scope: '/j/{job}' }] })
-  assert.deepEqual(problems(it), ['warning nothing_fenced_yet'])
+  assert.deepEqual(problems(it), [
+    'warning writes_failing 1000/1000 401',
+    'warning nothing_fenced_yet',
+  ])
 })
 
 test('an outage of earlier days adds to a new one only if the API has not responded since', () => {

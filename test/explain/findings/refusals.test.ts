@@ -7,6 +7,7 @@ import { JOBS, NO_TOKEN, Recorded } from '../../evidence/records/recorded.ts'
 import { factsOf, iso, play, replicas, restart } from './story.ts'
 
 const OBSERVED = { routes: [{ path: JOBS, mode: 'observe' }] }
+const OPTIONAL = { routes: [{ path: JOBS, missingToken: 'pass' }] }
 const FLAG = { observe: true }
 
 const ofRefusals = (it: Recorded, ...others: Recorded[]) =>
@@ -26,7 +27,7 @@ test('a write needs action if it was forwarded, and enforcing would refuse it fo
     [OBSERVED, '/jobs/1', 'busy', 'observed', 'note refusals'],
     [OBSERVED, '/jobs/1', 'unavailable', 'observed', 'note refusals'],
     [OBSERVED, '/jobs/1', 'accepted', 'observed'],
-    [OBSERVED, '/jobs/1', 'missing', 'passed', 'note refusals'],
+    [OPTIONAL, '/jobs/1', 'missing', 'passed', 'note refusals'],
     [FLAG, '/other', 'unmatched', 'observed', 'action no_route'],
     [{}, '/jobs/1', 'missing', 'refused', 'note refusals'],
     [{}, '/jobs/1', 'stale', 'refused'],
@@ -83,13 +84,9 @@ test('an ambiguous write without a route needs action while no route enforces', 
 test('a write without a route is judged again when the routes change', () => {
   const other = { path: '/other/{id}' }
   for (const [file, details, ...expected] of [
-    [{ routes: [other], ...FLAG }, {}],
-    [{ routes: [other], ...FLAG }, { headers: NO_TOKEN }, 'action refusals'],
-    [
-      { routes: [{ ...other, missingToken: 'pass' }], ...FLAG },
-      { headers: NO_TOKEN },
-      'note refusals',
-    ],
+    [{ routes: [other], ...FLAG }, {}, 'warning no_route'],
+    [{ routes: [other], ...FLAG }, { headers: NO_TOKEN }, 'action no_route'],
+    [{ routes: [{ ...other, missingToken: 'pass' }], ...FLAG }, { headers: NO_TOKEN }],
     [{ routes: [{ ...other, mode: 'pass' }], ...FLAG }, { headers: NO_TOKEN }],
     [{ routes: [{ path: '/files/{f}' }], ...FLAG }, {}, 'action no_route'],
     [OBSERVED, {}, 'note no_route'],
@@ -242,7 +239,7 @@ test('a finding has an example and its writers, and lists each sender that is no
 })
 
 test('writes that were let pass are not reported as refused', () => {
-  const it = new Recorded()
+  const it = new Recorded(OPTIONAL)
   for (const handling of ['refused', 'passed'] as const)
     it.record('PUT /jobs/1', 'missing', handling)
   assert.deepEqual(factsOf(it.conclude(), 'refusals', 'handling', 'count'), [

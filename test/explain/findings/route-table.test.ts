@@ -108,7 +108,7 @@ test('old refusals stay counted without their details', () => {
   assert.equal(createRouteTable(play(it, '25h').evidence())[0]?.slowest, undefined)
 })
 
-test('a route whose writes have all moved is not listed, and no time is shown that it does not have', () => {
+test('a write stays under the route that it had, and no route shows a time that it does not have', () => {
   const it = new Recorded({ observe: true })
   it.record('PUT /files/a', 'unmatched', 'observed', { headers: NO_TOKEN })
   play(it, 'incomplete')
@@ -118,6 +118,7 @@ test('a route whose writes have all moved is not listed, and no time is shown th
     [
       [JOBS, undefined, undefined],
       [FILES, undefined, undefined],
+      ['none', iso(it.now - 1), undefined],
     ],
   )
 })

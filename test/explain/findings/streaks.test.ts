@@ -129,26 +129,22 @@ test('ten refused lease requests in a row need action, until a valid one or for 
   assert.deepEqual(ofLeases(refuseLeases(it, 9)), [])
 })
 
-test('refused lease requests end when routes, clients or leases change', () => {
-  for (const [file, count] of [
-    [{ routes: [{ path: JOBS, settle: '1m' }] }, 1],
-    [{ routes: [{ path: '/files/{f}' }] }, 0],
-    [{ clients: [] }, 0],
-    [{ leases: true }, 0],
+test('refused lease requests are a warning after a change of routes, clients or leases, until the next', () => {
+  const low = { leases: { maxTtl: '1m' } }
+  for (const [change, severity] of [
+    [{ routes: [{ path: JOBS, settle: '1m' }] }, 'action'],
+    [{ routes: [{ path: '/files/{f}' }] }, 'warning'],
+    [{ clients: [] }, 'warning'],
+    [{ leases: { maxTtl: '1h' } }, 'warning'],
   ] as const) {
-    const it = refuseLeases(new Recorded(), 10)
-    it.reload(file)
-    assert.equal(ofLeases(it).length, count)
+    const it = refuseLeases(new Recorded(low), 10)
+    const next = restart(it, { ...low, ...change })
+    it.reload({ ...low, ...change })
+    for (const one of [it, next]) {
+      assert.deepEqual(ofLeases(one), [[severity, 10, undefined]])
+      assert.deepEqual(ofLeases(refuseLeases(one, 1)), [['action', 11, undefined]])
+    }
   }
-})
-
-test('refused lease requests end when a limit of the leases is raised', () => {
-  const [low, high] = [{ leases: { maxTtl: '1m' } }, { leases: { maxTtl: '1h' } }]
-  const it = refuseLeases(new Recorded(low), 10)
-  assert.equal(ofLeases(restart(it, low)).length, 1)
-  assert.deepEqual(ofLeases(restart(it, high)), [])
-  it.reload(high)
-  assert.deepEqual(ofLeases(it), [])
 })
 
 test('refused lease requests add up across replicas, and a valid one at any of them ends them', () => {

@@ -141,12 +141,15 @@ test('a write that fails the last check is reported as a bug in the proxy', asyn
   it.assertOutput('last-check')
 })
 
-test('refusals in a row end with the setting that caused them', async (t) => {
+test('refusals in a row need no action after their route has changed, and end when a write works', async (t) => {
   const it = await stage(t)
   await it.repeat(10, 'POST /jobs/search', 1)
   await it.expect('action writes_refused', 'warning nothing_fenced_yet', 'note refusals')
   await it.reload({ routes: [{ path: '/jobs/search', mode: 'pass' }, { path: JOBS }] })
-  await it.expect('warning nothing_fenced_yet')
+  await it.expect('warning writes_refused', 'warning nothing_fenced_yet', 'note refusals')
+  assert.match((await it.run('status')).text, /The settings have changed since\./)
+  await it.send('PUT /jobs/17/state', 1)
+  await it.expect('note refusals')
 })
 
 test('the misfits of two routes are counted apart', async (t) => {
@@ -192,6 +195,8 @@ test('requests for leases need action while the lease service is off', async (t)
   for (let i = 0; i < 10; i++) await acquire(it.port, { scope: '/jobs/17' })
   assert.match((await it.run('status')).text, /Restart the proxy with --leases/)
   await it.restart({ leases: true })
+  await it.expect('warning leases_refused', 'warning nothing_fenced_yet', 'note invalid_requests')
+  await acquire(it.port, { scope: '/jobs/17' })
   await it.expect('warning nothing_fenced_yet', 'note invalid_requests')
 })
 

@@ -23,7 +23,7 @@ test('--observe and status alone lead from no route to an enforcing proxy', asyn
 
   // The writes have a route now, but they still had no token.
   await it.reload({ leases: true })
-  await it.expect('warning not_enforcing', 'action refusals')
+  await it.expect('warning not_enforcing', 'action no_route')
   await it.run('status')
 
   const { token } = await leased(it.port, { scope: '/jobs/17' })

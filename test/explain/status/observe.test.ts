@@ -85,7 +85,12 @@ test('an observed write that times out is reported, also after it has got a rout
   )
   // The next write waits for the new route, and by default only for about responseTimeout.
   await it.reload({ upstream, fence: { takeoverTimeout: '1m' } })
-  await it.expect('action response_timeout', 'warning not_enforcing')
+  await it.expect(
+    'action response_timeout',
+    'warning not_enforcing',
+    'warning writes_failing',
+    'warning no_route',
+  )
 
   await it.send('PUT /jobs/17/hang', 1)
   await it.run('status')

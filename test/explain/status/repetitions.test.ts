@@ -45,6 +45,8 @@ test('writes that fail are not also told as a lack of writes that work', () => {
   send(it, 20, { kind: 'responded', status: 401 })
   assert.deepEqual(read(it.conclude()).titles, ['Writes fail at the API.'])
   it.reload({ upstream: 'http://127.0.0.1:2' })
+  assert.deepEqual(read(it.conclude()).titles, ['Writes fail at the API.'])
+  it.now += 26 * 3_600_000
   assert.deepEqual(read(it.conclude()).titles, ['No write is known to work with these settings.'])
 })
 

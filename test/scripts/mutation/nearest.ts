@@ -40,9 +40,8 @@ const RECENT_WRITES_TESTS = ['explain/findings/recent-writes', 'explain/findings
 const RECORDS_TESTS = [
   'evidence/records/restore',
   'evidence/records/route-record',
-  'evidence/records/reclassify',
   'evidence/records/retention',
-  'evidence/records/adapt',
+  'evidence/records/settings-change',
   'explain/findings/route-table',
   'explain/findings/deployment',
   'explain/findings/streaks',
@@ -260,6 +259,11 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/explain/findings/conclude.ts': ['explain/findings/conclude'],
   'src/explain/findings/topics/writes.ts': RECENT_WRITES_TESTS,
   'src/explain/findings/counted-writes.ts': RECENT_WRITES_TESTS,
+  'src/explain/findings/current-route.ts': [
+    'evidence/records/settings-change',
+    'explain/findings/refusals',
+    'explain/findings/times',
+  ],
   'src/explain/findings/streaks.ts': ['explain/findings/streaks', ...RECENT_WRITES_TESTS],
   'src/explain/findings/topics/enforcing.ts': ['explain/findings/deployment'],
   'src/explain/findings/topics/refusals.ts': ['explain/findings/refusals'],
@@ -297,7 +301,6 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/evidence/records/complete.ts': RECORDER_TESTS,
   'src/evidence/records/cut-offs.ts': ['explain/status/cut-offs.slow'],
   'src/evidence/records/reads.ts': ['explain/status/reads.slow'],
-  'src/evidence/records/regroup.ts': RECORDER_TESTS,
   'src/evidence/records/examples.ts': RECORDER_TESTS,
   'src/evidence/records/times.ts': RECORDER_TESTS,
   'src/evidence/records/recent.ts': [
@@ -306,20 +309,12 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     ...RECENT_WRITES_TESTS,
   ],
   'src/evidence/records/route-record.ts': RECORDS_TESTS,
-  'src/evidence/records/adapt.ts': [
-    'evidence/records/adapt',
+  'src/evidence/records/settings-change.ts': [
+    'evidence/records/settings-change',
     'explain/findings/deployment',
     'explain/findings/streaks',
   ],
-  'src/evidence/records/reclassify.ts': [
-    'evidence/records/reclassify',
-    'evidence/records/retention',
-    'explain/findings/refusals',
-  ],
-  'src/evidence/records/refusal-table.ts': [
-    'evidence/records/refusal-table',
-    'evidence/records/reclassify',
-  ],
+  'src/evidence/records/refusal-table.ts': ['evidence/records/refusal-table'],
   'src/evidence/records/result.ts': ['evidence/records/result'],
   'src/evidence/records/retention.ts': ['evidence/records/retention'],
   'src/evidence/records/last-seen.ts': ['evidence/records/last-seen'],
@@ -340,7 +335,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/evidence/records/stored.ts': ['evidence/records/restore', 'evidence/records/keeper'],
   'src/evidence/record-settings.ts': [
     'evidence/record-settings',
-    'evidence/records/adapt',
+    'evidence/records/settings-change',
     'explain/findings/deployment',
     'explain/findings/streaks',
   ],

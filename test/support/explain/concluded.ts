@@ -32,7 +32,7 @@ function healthyRecords(now: number): Records {
     leases: { lastValidAt: now, refusals: undefined, senders: [] },
     lostMarks: undefined,
   }
-  return completeRecords(stored, createRecordSettings(config, routes))
+  return completeRecords(stored, createRecordSettings(config))
 }
 
 /** The report of a replica that has only these records to tell of. */

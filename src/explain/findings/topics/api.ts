@@ -3,16 +3,14 @@ import { formatDuration } from '../../../base/duration.ts'
 import { groupBy, maxBy } from '../../../base/lists.ts'
 import { announcesWork, type SettleRule } from '../../../model/settle.ts'
 import { adviseOnSettle } from '../../../model/settle-advice.ts'
-import type { Config, Route } from '../../../config/config.ts'
 import { settleRuleOf } from '../../../config/settle.ts'
 import { unmatchedMode } from '../../../core/routing/modes.ts'
-import type { Resolution } from '../../../core/routing/route.ts'
 import { NO_ROUTE, type Example, type RouteRecord } from '../../../evidence/records/types.ts'
 import { inSequence } from '../../remedies/advice.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
-import { resolveExample } from '../../../evidence/routes/example.ts'
 import type { Overview } from '../../views.ts'
 import { ago, countOf, duration, readable, sentence } from '../../words.ts'
+import { currentRoute } from '../current-route.ts'
 import { isoTime, isRecent, latest, routeRecords, showExample, type Recorded } from '../evidence.ts'
 import type { ApiFailing, Finding, SettleNotConfigured, TimeLimit } from '../finding.ts'
 import { factsOf, hasLasted, isFailingNow, RESTART_MS, streakOf } from '../streaks.ts'
@@ -124,28 +122,15 @@ function withLimits<T extends { readonly example: Example; readonly at: number }
 }
 
 function findLimits(evidence: Recorded, example: Example, record: RouteRecord): Limits | undefined {
-  const { config, routes } = evidence
-  const resolution = resolveExample(routes, example)
-  if (resolution.kind === 'unmatched' && unmatchedMode(config) === 'observe')
-    return { route: NO_ROUTE, settle: settleRuleOf(config) }
-  const route = routeOf(resolution) ?? recordedRoute(config, record)
-  if (route === undefined || route.mode === 'pass') return undefined
+  const { config } = evidence
+  const route = currentRoute(example, record, evidence)
+  if (route === undefined)
+    return unmatchedMode(config) === 'observe'
+      ? { route: NO_ROUTE, settle: settleRuleOf(config) }
+      : undefined
+  if (route.mode === 'pass') return undefined
   if (route.missingToken === 'pass' && !example.hasToken) return undefined
   return { route: route.path, settle: settleRuleOf(config, route) }
-}
-
-function routeOf(resolution: Resolution): Route | undefined {
-  return resolution.kind === 'read' || resolution.kind === 'unmatched'
-    ? undefined
-    : resolution.route?.config
-}
-
-/**
- * The route under which a write was recorded. Its example may fail to match a route merely because
- * the path was truncated, or the method was overridden.
- */
-function recordedRoute({ routes }: Config, { route, isPass }: RouteRecord): Route | undefined {
-  return isPass ? undefined : routes.find(({ path, mode }) => path === route && mode !== 'pass')
 }
 
 export function describeTimeLimit(

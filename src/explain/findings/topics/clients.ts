@@ -18,7 +18,7 @@ import {
 } from '../evidence.ts'
 import type { Finding, InvalidRequests, LeasesRefused, UnlistedProxy } from '../finding.ts'
 import { factsOf, REFUSALS_IN_A_ROW, streakOf } from '../streaks.ts'
-import { atReplica, nameSender, type Described } from '../wording.ts'
+import { atReplica, nameSender, sayIfOutdated, type Described } from '../wording.ts'
 
 /** This many invalid requests with a token cause a warning even if later writes have succeeded. */
 const MANY = 10
@@ -92,16 +92,18 @@ export function* judgeLeaseRefusals({ reports, now }: Recorded): Iterable<Findin
   const lastValidAt = latest(reports.map(({ records }) => records.leases.lastValidAt))
   const streaks = reports
     .flatMap(({ replica, records: { leases } }) =>
-      leases.refusals === undefined ? [] : { ...leases.refusals, senders: leases.senders, replica },
+      leases.refusals === undefined ? [] : { ...leases, ...leases.refusals, replica },
     )
     .filter(({ until }) => until >= lastValidAt && isRecent(until, now))
     .filter(({ since, count }) => since >= lastValidAt || count >= REFUSALS_IN_A_ROW)
   const last = maxBy(streaks, ({ until }) => until)
   const all = streakOf(streaks)
   if (last === undefined || all.count < REFUSALS_IN_A_ROW) return
+  const isOutdated = last.until === last.outdatedUntil
   yield {
     kind: 'leases_refused',
-    severity: 'action',
+    severity: isOutdated ? 'warning' : 'action',
+    ...(isOutdated && { isOutdated }),
     senders: unique(streaks.flatMap(({ senders }) => senders)).slice(0, NAMED_SENDERS),
     ...(streaks.length === 1 && { replica: last.replica }),
     ...factsOf({ ...all, reason: last.reason }),
@@ -118,7 +120,7 @@ export function describeLeaseRefusals(
   const cause = reason === 'leases-off' || reason === 'forbidden' ? reason : 'invalid_lease'
   return {
     title: 'Every request for a lease is refused.',
-    text: `${atReplica(finding)}${thousands(count)} in a row came from ${who}, the last ${ago(until, now)}.`,
+    text: `${atReplica(finding)}${thousands(count)} in a row came from ${who}, the last ${ago(until, now)}.${sayIfOutdated(finding)}`,
     detail: 'The log lines lease_refused have the reasons.',
     advice: remedyFor(cause, { who, route: '/**', overview }),
   }

@@ -27,6 +27,7 @@ import {
   thousands,
   zonedTime,
 } from '../../words.ts'
+import { addedRoute, currentMode } from '../current-route.ts'
 import { isoTime, isRecent, latest, routeRecords, type Recorded } from '../evidence.ts'
 import type { Finding, NotEnforcing, NothingFencedYet } from '../finding.ts'
 import { countWrites } from '../route-table.ts'
@@ -54,11 +55,19 @@ function factsOfObserved(evidence: Recorded, recordingSince: number) {
   const observed = routeRecords(evidence).filter(
     ({ route, mode, observed }) => observed > 0 && (mode !== 'enforce' || route === NO_ROUTE),
   )
-  const listed = observed.flatMap(({ rows }) => rows).filter(wouldBeRefused)
+  const noLongerPassed = routeRecords(evidence)
+    .flatMap(({ rows }) => rows)
+    .filter((group) => group.handling === 'passed' && currentMode(group, evidence) === 'observe')
+  const listed = [...observed.flatMap(({ rows }) => rows).filter(wouldBeRefused), ...noLongerPassed]
   const dropped = observed.flatMap((record) => record.dropped ?? []).filter(wouldBeRefused)
   const last = maxBy([...listed, ...dropped], ({ until }) => until)
   // A later success does not correct a write that still has no route.
-  const lacksRoute = listed.some(({ route, until }) => route === NO_ROUTE && isRecent(until, now))
+  const lacksRoute = listed.some(
+    (group) =>
+      group.route === NO_ROUTE &&
+      isRecent(group.until, now) &&
+      addedRoute(group, evidence) === undefined,
+  )
   const unlistedUntil = latest([
     ...listed
       .filter(needsCorrection)
@@ -67,8 +76,11 @@ function factsOfObserved(evidence: Recorded, recordingSince: number) {
     ...dropped.filter(needsCorrection).map(({ openUntil }) => openUntil),
   ])
   return {
-    since: isoTime(maxBy(observed, ({ since }) => -since)?.since ?? recordingSince),
-    writes: sumBy(observed, (record) => record.observed),
+    since: isoTime(
+      maxBy([...observed, ...noLongerPassed], ({ since }) => -since)?.since ?? recordingSince,
+    ),
+    writes:
+      sumBy(observed, (record) => record.observed) + sumBy(noLongerPassed, ({ count }) => count),
     wouldRefuse: sumBy([...listed, ...dropped], ({ count }) => count),
     until: last && isoTime(last.until),
     unlistedUntil: isRecent(unlistedUntil, now) ? isoTime(unlistedUntil) : undefined,
@@ -168,7 +180,10 @@ function findObstacle(
   const runAgain = [{ text: 'After each change, run the jobs, and look at status again.' }]
   if (needsAction('mark_too_high') || needsAction('locked_out'))
     return [{ text: 'Keep observing until the mark is corrected.' }]
-  if (needsAction('no_route') || needsAction('reads_refused')) return runAgain
+  const lacksRoute = overview.findings.some(
+    (one) => one.kind === 'no_route' && one.handling === 'observed' && one.severity !== 'note',
+  )
+  if (lacksRoute || needsAction('reads_refused')) return runAgain
   if (withoutSuccess?.status !== undefined) {
     const { count, status } = withoutSuccess
     const text = `Do not enforce yet: ${countOf(count, 'write')} would have passed, but the lowest status of the API was ${status}.`

@@ -15,7 +15,7 @@ import { resolveExample } from '../../../evidence/routes/example.ts'
 import { pathNamesResource } from '../../../evidence/routes/resource-path.ts'
 import type { Overview } from '../../views.ts'
 import { ago, andOthers, readable } from '../../words.ts'
-import { countedWrites, inOrder, type CountedWrite } from '../counted-writes.ts'
+import { countedWrites, currentWrites, inOrder, type CountedWrite } from '../counted-writes.ts'
 import { isoTime, routeRecords, writersOf, type Recorded } from '../evidence.ts'
 import type {
   ApiFailing,
@@ -26,7 +26,7 @@ import type {
   WritesRefused,
 } from '../finding.ts'
 import type { Described } from '../wording.ts'
-import { findTrouble, HANDFUL, judgeRoutes, toFinding, underName } from './writes.ts'
+import { findOutdated, findTrouble, HANDFUL, judgeRoutes, toFinding, underName } from './writes.ts'
 
 /**
  * Lists the names in use, the most recently used first. An item that counts all unlisted names
@@ -57,7 +57,7 @@ type Failing = ApiFailing | WritesRefused
 export function judgeFailingNames(evidence: Recorded): Finding[] {
   const listed = new Set(evidence.config.routes.flatMap(({ declare = [] }) => declare))
   const failing = writesByName(evidence).flatMap(({ name, writes }) => {
-    const trouble = findTrouble(writes, evidence)
+    const trouble = findTrouble(currentWrites(writes), evidence) ?? findOutdated(writes, evidence)
     if (trouble === undefined) return []
     const finding = toFinding({ ...trouble, needsAction: false }, evidence)
     // A name from a pattern may be used only once, so that no success follows an ordinary failure.
@@ -76,7 +76,12 @@ function writesByName(evidence: Recorded): { name: string; writes: CountedWrite[
   const { reports, routes } = evidence
   const declaring = routes.all.filter(({ config }) => config.declare !== undefined)
   const lists = reports
-    .flatMap(({ replica, records }) => records.recentNames.map((one) => ({ ...one, replica })))
+    .flatMap(({ replica, records }) =>
+      records.recentNames.map((one) => {
+        const record = records.routes.find(({ route, isPass }) => route === one.route && !isPass)
+        return { ...one, replica, outdatedUntil: record?.outdatedUntil ?? 0 }
+      }),
+    )
     .filter(({ name, route }) =>
       declaring.some((one) => one.label === route && declares(one, name)),
     )
@@ -89,9 +94,9 @@ function writesByName(evidence: Recorded): { name: string; writes: CountedWrite[
   )
   return groupBy(lists, ({ name }) => name).map((ofName) => {
     const [{ name }] = ofName
-    const own = ofName.flatMap(({ route, replica, workedAt, failed }) => {
+    const own = ofName.flatMap(({ route, replica, outdatedUntil, workedAt, failed }) => {
       const worked = workedAt.map((at) => ({ result: WORKED, count: 1, since: at, until: at }))
-      return [...worked, ...failed].map((write) => ({ ...write, route, replica }))
+      return [...worked, ...failed].map((write) => ({ ...write, route, replica, outdatedUntil }))
     })
     const ownStale = (stale.get(hashOf(name)) ?? []).filter((write) =>
       ofName.some(({ route }) => route === write.route),

@@ -20,6 +20,7 @@ import { suggestPassing } from '../../suggest/reads.ts'
 import { suggestRoutes } from '../../suggest/suggest.ts'
 import type { Overview } from '../../views.ts'
 import { ago, countOf, listFirst } from '../../words.ts'
+import { addedRoute, currentMode, worksOnAddedRoute } from '../current-route.ts'
 import {
   isoTime,
   isRecent,
@@ -52,30 +53,50 @@ type Judged = RefusalGroup & {
   readonly severity: Severity
   /** Whether the same request has since come in a form that would pass, from any sender. */
   readonly hasPassed: boolean
+  /** Whether the route that the writes lacked has been added since. */
+  readonly hasRoute: boolean
 }
 type Alike = readonly [Judged, ...Judged[]]
 
 export function* judgeRefusals(evidence: Evidence): Iterable<Finding> {
-  const modes = new Set(evidence.config.routes.map(({ mode }) => mode))
-  const onlyObserves =
-    evidence.config.observe !== undefined || (modes.has('observe') && !modes.has('enforce'))
   const passedAt = lastTimes(evidence.reports.flatMap(({ records }) => records.passed))
-  const hasPassed = (group: RefusalGroup, key: string) =>
-    // A later write may only have had a smaller body.
-    group.reason !== 'oversized' && isCorrectable(group) && (passedAt.get(key) ?? 0) > group.until
-  const groups = routeRecords(evidence).flatMap(({ rows, mode }) =>
-    rows
-      .filter(({ until }) => isRecent(until, evidence.now))
-      // `writes.ts` judges whether refused stale writes are expected.
-      .filter(({ handling, reason }) => handling !== 'refused' || !STALE.has(reason))
-      .filter((group) => hasUnlisted(group) || !hasPassed(group, senderKey(group.example)))
-      .map((group) => ({ ...group, hasPassed: hasPassed(group, requestKey(group.example)) }))
-      .map((group) => ({ ...group, severity: severityOf(group, mode, onlyObserves) })),
-  )
+  const groups = routeRecords(evidence)
+    .flatMap(({ rows }) => rows)
+    .filter(({ until }) => isRecent(until, evidence.now))
+    .flatMap((group) => judgeGroup(group, passedAt, evidence) ?? [])
   const keyOf = (group: Judged) =>
-    [routeKey(group), group.reason, group.handling, group.severity].join(' ')
+    [routeKey(group), group.reason, group.handling, group.severity, group.hasRoute].join(' ')
   for (const alike of groupBy(withoutMisjudged(groups, evidence.stale), keyOf))
     yield alike[0].reason === 'unmatched' ? noRoute(alike, evidence) : refusals(alike, evidence)
+}
+
+/** Undefined if a later write contradicts the group, or the settings now let its writes pass. */
+function judgeGroup(
+  recorded: RefusalGroup,
+  passedAt: ReadonlyMap<string, number>,
+  evidence: Evidence,
+): Judged | undefined {
+  const { handling, reason, example, until } = recorded
+  const hasRoute = addedRoute(recorded, evidence) !== undefined
+  if (handling === 'refused') {
+    // `writes.ts` judges the writes that were really refused, and whether stale ones are expected.
+    if (STALE.has(reason) || worksOnAddedRoute(recorded, evidence)) return undefined
+    // A proxy with such a bug must not say that all is well.
+    const severity = reason === CHECK_FAILED ? 'warning' : 'note'
+    return { ...recorded, hasRoute, hasPassed: false, severity }
+  }
+  const mode = currentMode(recorded, evidence)
+  if (mode === 'pass' && !hasUnlisted(recorded) && (handling === 'observed' || hasRoute))
+    return undefined
+  const group: RefusalGroup = { ...recorded, handling: mode === 'pass' ? 'passed' : 'observed' }
+  // A later write may only have had a smaller body.
+  const isCorrectedBy = (key: string) =>
+    reason !== 'oversized' && isCorrectable(group) && (passedAt.get(key) ?? 0) > until
+  const hasPassed = isCorrectedBy(requestKey(example))
+  if (!hasUnlisted(group) && (hasRoute ? hasPassed : isCorrectedBy(senderKey(example))))
+    return undefined
+  const facts = { ...group, hasRoute, hasPassed }
+  return { ...facts, severity: severityOf(facts, mode) }
 }
 
 /** A stale or overlapping write may have done harm, which no later write undoes. */
@@ -83,24 +104,14 @@ function isCorrectable({ handling, reason }: RefusalGroup): boolean {
   return handling === 'observed' && reason !== 'stale' && reason !== OVERLAPPED
 }
 
-/**
- * Writes need action if observe mode still forwards them, and enforcing would refuse them.
- * `writes.ts` judges the writes that were really refused.
- */
-function severityOf(
-  group: Omit<Judged, 'severity'>,
-  mode: Mode | undefined,
-  onlyObserves: boolean,
-): Severity {
-  // The write was refused, but a proxy with such a bug must not say that all is well.
-  if (group.reason === CHECK_FAILED) return 'warning'
+/** Forwarded writes need action if observe mode still forwards them, and enforcing would refuse them. */
+function severityOf(group: Omit<Judged, 'severity'>, mode: Mode): Severity {
+  const { reason, example, hasRoute } = group
   // The write had a token, so its sender expects it to be fenced.
-  if (group.handling === 'passed' && group.reason === 'unmatched' && group.example.hasToken)
-    return 'warning'
-  if (group.handling !== 'observed' || TRANSIENT.has(group.reason)) return 'note'
-  // An ambiguous write is forwarded on any route, as long as none enforces.
-  const isStillForwarded = mode === 'observe' || (onlyObserves && group.reason !== 'unmatched')
-  if (!isStillForwarded) return 'note'
+  if (mode === 'pass') return reason === 'unmatched' && example.hasToken ? 'warning' : 'note'
+  if (mode === 'enforce' || TRANSIENT.has(reason)) return 'note'
+  // Only the next such write can show whether it fits its new route.
+  if (hasRoute && example.hasToken) return 'warning'
   // If the same request has since passed from another sender, a warning remains. That sender may be
   // the corrected job at a new address, or a different job.
   return group.hasPassed && !hasUnlisted(group) ? 'warning' : 'action'
@@ -150,6 +161,12 @@ const SUGGESTED_FOR = 60
 
 function noRoute(groups: Alike, evidence: Evidence): NoRoute {
   const { config } = evidence
+  const facts = {
+    kind: 'no_route',
+    hasTokens: groups.some(({ example }) => example.hasToken),
+    ...factsOf(groups),
+  } as const
+  if (groups[0].hasRoute) return { ...facts, suggestions: [], hasRoute: true }
   // If there is no route yet, suggest routes for every request. Ask only later whether a request
   // just reads.
   const reads = config.routes.length > 0 ? findReads(groups, evidence) : []
@@ -165,18 +182,16 @@ function noRoute(groups: Alike, evidence: Evidence): NoRoute {
   const { routes, replacement, unroutable } = suggestRoutes(examples, config)
   const [first] = unroutable
   return {
-    kind: 'no_route',
+    ...facts,
     suggestions: routes,
     replacement,
     isEnforcing: config.routes.some(({ mode }) => mode === 'enforce'),
-    hasTokens: groups.some(({ example }) => example.hasToken),
     reads,
     unroutable: first && {
       method: first.write.method,
       path: first.write.path,
       detail: first.detail,
     },
-    ...factsOf(groups),
   }
 }
 
@@ -246,6 +261,7 @@ export function describeListed(
 ): Described {
   const { severity, handling, count, until } = finding
   const isUnrouted = finding.kind === 'no_route'
+  if (isUnrouted && finding.hasRoute === true) return describeRouted(finding, overview, now)
   const writes = `${countOf(count, 'write')} ${isUnrouted ? 'without a route' : `to ${nameRoute(finding.route)}`}`
   const reason = isUnrouted ? '' : `: ${nameReason(finding.reason)}`
   const detail = `${count === 1 ? 'That' : 'The last'} was ${ago(until, now)}.`
@@ -265,6 +281,17 @@ export function describeListed(
   return severity === 'note'
     ? say('would be refused now', 'The proxy did not enforce then.')
     : say('would be refused')
+}
+
+function describeRouted(finding: NoRoute, overview: Overview, now: number): Described {
+  const { count, until, hasTokens, severity, example } = finding
+  const context = { who: nameWriters(finding), request: nameRequest(example), overview }
+  return {
+    title: `${countOf(count, 'write')} had no route${hasTokens === true ? '' : ' and no token'}.`,
+    text: `A route has been added since, but no such write is known to have passed.`,
+    detail: `${count === 1 ? 'That' : 'The last'} was ${ago(until, now)}.`,
+    advice: severity === 'action' ? remedyFor('missing', context) : [],
+  }
 }
 
 function remedyRefusals(finding: Refusals, overview: Overview): Advice[] {

@@ -18,6 +18,7 @@ import { ago, counted, listNames, readable, sentence, thousands } from '../../wo
 import {
   completePart,
   countedWrites,
+  currentWrites,
   inOrder,
   laterThan,
   type CountedWrite,
@@ -41,7 +42,14 @@ import {
   REFUSALS_IN_A_ROW,
   streakOf,
 } from '../streaks.ts'
-import { atReplica, nameReason, nameRoute, nameWriters, type Described } from '../wording.ts'
+import {
+  atReplica,
+  nameReason,
+  nameRoute,
+  nameWriters,
+  sayIfOutdated,
+  type Described,
+} from '../wording.ts'
 
 /**
  * Up to this many failures near a success are ordinary. This many successes in a row show that a
@@ -57,6 +65,7 @@ interface Trouble {
   /** The latest result that needs action, or else the most frequent one. */
   readonly reason: string
   readonly needsAction: boolean
+  readonly isOutdated?: true
 }
 
 export function judgeRecentWrites(evidence: Recorded): Finding[] {
@@ -89,7 +98,7 @@ function* judgeRejections(evidence: Recorded): Iterable<Finding> {
 
 export function* judgeRoutes(evidence: Recorded): Iterable<ApiFailing | WritesRefused> {
   const routes = countedWrites(evidence)
-  const all = inOrder(routes.flat())
+  const all = inOrder(currentWrites(routes.flat()))
   // Judge all routes together first, because a failing API may get only a few writes on each route.
   const ofApi = findTrouble(
     all.filter((one) => hasWorked(one) || isOfApi(one.result)),
@@ -99,7 +108,8 @@ export function* judgeRoutes(evidence: Recorded): Iterable<ApiFailing | WritesRe
   if (isApiFailing) yield toFinding(withRefusals(ofApi, all), evidence)
   const reported = new Set(isApiFailing ? ofApi.recent : [])
   for (const writes of routes) {
-    const trouble = judgeRoute(writes, all, evidence)
+    const trouble =
+      judgeRoute(currentWrites(writes), all, evidence) ?? findOutdated(writes, evidence)
     if (trouble === undefined) continue
     const isReported = isOfApi(trouble.reason) && trouble.recent.some((one) => reported.has(one))
     const unreported = isReported ? findRefusals(trouble.recent, evidence) : trouble
@@ -142,6 +152,15 @@ function judgeRoute(writes: Writes, all: Writes, evidence: Recorded): Trouble | 
     !isOngoing(until, evidence.now) &&
     all.some((one) => hasWorked(one) && one.until > until)
   return { ...trouble, needsAction: !mayBeCorrected }
+}
+
+/**
+ * Finds the failures from before a change of the settings. The change may have been the remedy, so
+ * they need no action, and one success ends them.
+ */
+export function findOutdated(writes: Writes, evidence: Recorded): Trouble | undefined {
+  const trouble = findTrouble(writes.slice(Math.max(0, writes.findLastIndex(hasWorked))), evidence)
+  return trouble && { ...trouble, needsAction: false, isOutdated: true }
 }
 
 /** Finds a replica whose writes kept failing while those of another replica worked. */
@@ -295,6 +314,7 @@ export function toFinding(trouble: Trouble, evidence: Recorded): ApiFailing | Wr
     until: isoTime(until),
     reason,
     reasons: countReasons(failed),
+    ...(trouble.isOutdated && { isOutdated: true }),
     ...(isOfOneReplica &&
       (replicas[0] === undefined ? { isLocal: true } : { replica: replicas[0] })),
   } as const
@@ -349,7 +369,7 @@ export function describeFailing(finding: ApiFailing, overview: Overview, now: nu
   return {
     title: `${nameWrites(finding)} ${reason === 'unreachable' ? 'have failed' : 'fail'} at the API.`,
     text: describeCounts(finding, `to ${where}`, now),
-    detail: RECOVERY,
+    detail: describeEnd(finding),
     advice: remedyFor(cause, { overview }),
   }
 }
@@ -382,7 +402,7 @@ export function describeRefused(
   return {
     title: `${nameWrites(finding)} ${TRANSIENT.has(reason) ? 'were told to try again' : refused}.`,
     text: describeCounts(finding, which, now),
-    detail: RECOVERY,
+    detail: describeEnd(finding),
     advice: isExplained ? [] : advice,
   }
 }
@@ -399,7 +419,11 @@ function blamesMark({ kind, severity }: Finding): boolean {
   return severity === 'action' && (kind === 'below_floor' || kind === 'mark_too_high')
 }
 
-const RECOVERY = 'This finding ends after five successful writes in a row, or sooner.'
+function describeEnd({ isOutdated }: ApiFailing | WritesRefused): string {
+  return isOutdated === true
+    ? 'This finding ends with the next successful write, or expires.'
+    : 'This finding ends after five successful writes in a row, or sooner.'
+}
 
 /** The suffix of the route in a finding about one name. */
 export function underName(name: string): string {
@@ -414,7 +438,8 @@ function nameWrites({ name }: ApiFailing | WritesRefused): string {
 function describeCounts(finding: ApiFailing | WritesRefused, where: string, now: number): string {
   const { count, until, reason, writes = count, reasons, name } = finding
   const which = name === undefined ? where : 'under that name'
-  const say = (counts: string) => sentence(`${atReplica(finding)}${counts} ${ago(until, now)}`)
+  const say = (counts: string) =>
+    sentence(`${atReplica(finding)}${counts} ${ago(until, now)}`) + sayIfOutdated(finding)
   const isAlike = count === writes && (writes === 1 || reasons?.length === 1)
   const when = writes === 1 ? '' : ' most recently'
   if (isAlike && reason === 'unmatched' && name === undefined)

@@ -149,18 +149,15 @@ export class Evidence {
     if (works(entry) || isScanners(entry)) return false
     if (entry.who === 'reader') return hasApiFailed(entry)
     if (entry.isObserved) return isRefused(entry) || entry.status >= 400
-    if (isOwners(entry) && entry.route === NONE)
-      return ledger.routeOf(entry.to) === NONE || this.#isRemedyUncertain()
+    if (isOwners(entry) && entry.route === NONE) return !this.#worksOnNewRoute(entry)
     return !(entry.who === 'former' && isStale(entry) && this.#isBesideOwner(entry))
   }
 
-  /** Some writes still have no route, and there were too many without one to list. So it is unknown which have got one. */
-  #isRemedyUncertain(): boolean {
-    const unrouted = this.#visible.filter(({ route }) => route === NONE)
-    return (
-      unrouted.some(({ isVaried }) => isVaried) &&
-      unrouted.some(({ to }) => this.ledger.routeOf(to) === NONE)
-    )
+  /** A write has since worked on the route that it lacked, and all writes without a route are listed. */
+  #worksOnNewRoute({ to, at }: Entry): boolean {
+    if (this.#visible.some(({ route, isVaried }) => route === NONE && isVaried)) return false
+    const route = this.ledger.routeOf(to)
+    return this.#visible.some((one) => one.route === route && one.at > at && works(one))
   }
 
   /** Writes of the scope's owner have worked shortly before and after it. */

@@ -79,7 +79,10 @@ export class Ledger {
 
   /** No reload has changed the request's route, that route's mode, or the upstream. */
   isCurrent(entry: Entry): boolean {
-    const aspect = (one: Settings) => `${one.upstream} ${this.observes(entry.to, one)}`
+    // A new route takes writes from the route that covers every path.
+    const others = (one: Settings) => entry.route === CATCH_ALL && one.hasV2
+    const aspect = (one: Settings) =>
+      [one.upstream, this.observes(entry.to, one), others(one)].join()
     return this.hasKeptRoute(entry) && this.hasKept(entry, aspect)
   }
 }

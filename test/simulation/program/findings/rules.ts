@@ -292,12 +292,7 @@ function* refusalsAreCounted(look: Look): Iterable<Verdict> {
   const { visible } = ledger
   const rows = overview.routes.flatMap(({ refusals }) => refusals)
   const listed = listedIn(look)
-  // A new route is the remedy for a write that had none.
-  const isRemedied = (entry: Entry) =>
-    entry.route === NONE && !isTokenless(entry) && !ledger.hasKeptRoute(entry)
-  const due = visible.filter(
-    (one) => isWrite(one) && isRefused(one) && now - one.at < KEPT_MS && !isRemedied(one),
-  )
+  const due = visible.filter((one) => isWrite(one) && isRefused(one) && now - one.at < KEPT_MS)
   const most = visible.filter((one) => one.who !== 'reader' && (isRefused(one) || !one.hasArrived))
   const facts = `${listed} are listed or counted, of at least ${due.length} and at most ${most.length}`
   const holds = listed >= due.length && listed <= most.length
@@ -307,7 +302,7 @@ function* refusalsAreCounted(look: Look): Iterable<Verdict> {
 
   const advice = overview.findings.find((one) => one.kind === 'not_enforcing')
   const observed = visible
-    .filter((one) => one.isObserved && isWrite(one) && !isRemedied(one))
+    .filter((one) => one.isObserved && isWrite(one))
     .filter((one) => ledger.hasKept(one, (settings) => ledger.observes(one.to, settings)))
     .filter((one) => isRefused(one) || ledger.hasKeptRoute(one))
   if (observed.length === 0) return

@@ -1,0 +1,71 @@
+/**
+ * Says how the present settings would treat a recorded write. The records keep each write under the
+ * route that it had when it came. Pure.
+ */
+import type { Route } from '../../config/config.ts'
+import { unmatchedMode } from '../../core/routing/modes.ts'
+import { hasUnlisted } from '../../evidence/records/refusal-table.ts'
+import {
+  NO_ROUTE,
+  type Example,
+  type Mode,
+  type RefusalGroup,
+  type RouteKey,
+} from '../../evidence/records/types.ts'
+import { resolveExample } from '../../evidence/routes/example.ts'
+import { routeRecords, type Recorded } from './evidence.ts'
+
+/** Undefined if the write has no route. */
+export function currentRoute(
+  example: Example,
+  key: RouteKey,
+  evidence: Recorded,
+): Route | undefined {
+  const resolution = resolveExample(evidence.routes, example)
+  // An example may match no route merely because its path was truncated, or its method overridden.
+  return evidence.routes.routeOf(resolution)?.config ?? recordedRoute(key, evidence)
+}
+
+function recordedRoute({ route, isPass }: RouteKey, { config }: Recorded): Route | undefined {
+  return isPass
+    ? undefined
+    : config.routes.find(({ path, mode }) => path === route && mode !== 'pass')
+}
+
+/** `pass` if a setting now lets the group's writes pass in spite of their fault. */
+export function currentMode(group: RefusalGroup, evidence: Recorded): Mode {
+  const { example, reason } = group
+  const { config } = evidence
+  // The example says nothing about the paths of unlisted writes.
+  const route = hasUnlisted(group)
+    ? recordedRoute(group, evidence)
+    : currentRoute(example, group, evidence)
+  if (route === undefined) {
+    const isUnmatched = hasUnlisted(group) ? reason === 'unmatched' : reason !== 'ambiguous'
+    if (isUnmatched) return unmatchedMode(config)
+    // An ambiguous write is forwarded as long as no route enforces, and so is any unlisted one.
+    const modes = new Set(config.routes.map(({ mode }) => mode))
+    const onlyObserves =
+      config.observe !== undefined || (modes.has('observe') && !modes.has('enforce'))
+    return onlyObserves ? 'observe' : 'enforce'
+  }
+  if (reason === 'unscoped' && route.missingScope === 'pass') return 'pass'
+  const lacksToken = reason === 'missing' || (reason === 'unmatched' && !example.hasToken)
+  return lacksToken && route.missingToken === 'pass' ? 'pass' : route.mode
+}
+
+/** The route that the group's writes lacked, if it has been added since. */
+export function addedRoute(group: RefusalGroup, evidence: Recorded): Route | undefined {
+  return group.route === NO_ROUTE && group.reason === 'unmatched'
+    ? currentRoute(group.example, group, evidence)
+    : undefined
+}
+
+/** Whether the group's writes were refused for lack of a route, and a write has since worked on it. */
+export function worksOnAddedRoute(group: RefusalGroup, evidence: Recorded): boolean {
+  const added = addedRoute(group, evidence)
+  if (added === undefined || group.handling !== 'refused' || hasUnlisted(group)) return false
+  return routeRecords(evidence).some(
+    ({ route, lastSuccessAt }) => route === added.path && lastSuccessAt > group.until,
+  )
+}
