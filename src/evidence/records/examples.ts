@@ -3,7 +3,6 @@ import type { Sender } from '../../model/sender.ts'
 import type { SettleRule } from '../../model/settle.ts'
 import { ownCopy } from '../../base/text.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
-import type { RecordSettings } from '../record-settings.ts'
 import type { Example } from './types.ts'
 
 /** The request of a write. */
@@ -28,27 +27,22 @@ export const MAX_PATH = 300
 
 export const MAX_REFUSED_NAME = 100
 
-export class Examples<Write extends RecordedWrite> {
-  readonly #describe: Describe<Write>
-
-  constructor(describe: Describe<Write>) {
-    this.#describe = describe
-  }
-
-  /** The example's strings are slices of the request. Call `withOwnTexts` before keeping it. */
-  of(write: Write, { tokenHeader }: RecordSettings, refusedName?: string): Example {
-    const { method, path, client, remote, proxy } = this.#describe(write)
-    const [userAgent] = write.headers.all('user-agent')
-    return {
-      method,
-      path: path.slice(0, MAX_PATH),
-      isUpgrade: write.isUpgrade,
-      hasToken: write.headers.has(tokenHeader),
-      sender: client ?? remote,
-      ...(userAgent && { userAgent: userAgent.slice(0, MAX_USER_AGENT) }),
-      ...(proxy && { proxy }),
-      ...(refusedName && { name: boundedName(refusedName) }),
-    }
+/** The example's strings are slices of the request. Call `withOwnTexts` before keeping it. */
+export function exampleOf<Write extends RecordedWrite>(
+  write: Write,
+  describe: Describe<Write>,
+  tokenHeader: string,
+): Example {
+  const { method, path, client, remote, proxy } = describe(write)
+  const [userAgent] = write.headers.all('user-agent')
+  return {
+    method,
+    path: path.slice(0, MAX_PATH),
+    isUpgrade: write.isUpgrade,
+    hasToken: write.headers.has(tokenHeader),
+    sender: client ?? remote,
+    ...(userAgent && { userAgent: userAgent.slice(0, MAX_USER_AGENT) }),
+    ...(proxy && { proxy }),
   }
 }
 

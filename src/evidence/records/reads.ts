@@ -4,12 +4,11 @@
  */
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import type { WriteInfo } from '../../model/sender.ts'
-import { withOwnTexts } from './examples.ts'
 import { LastSeen } from './last-seen.ts'
 import { MAX_UNLISTED } from './passed.ts'
 import { hashOf } from './recent.ts'
 import { RefusalTable, shapeOf } from './refusal-table.ts'
-import type { Example, ReadRecord, RefusalGroup } from './types.ts'
+import type { Example, ReadRecord, Refusal } from './types.ts'
 
 const MAX_STALE_TOKENS = 20
 
@@ -20,17 +19,9 @@ export class RefusedReads {
     this.#groups.all().flatMap(({ example }) => readKeys(example)),
   )
 
-  add(
-    { route, scope, token }: WriteInfo,
-    { reason, handling, example }: Pick<RefusalGroup, 'reason' | 'handling' | 'example'>,
-    at: number,
-  ): void {
-    if (reason === 'stale') this.#staleTokens.add(hashOf(`${scope} ${token}`), at)
-    const place = { route, isPass: false, rest: undefined, placement: '' }
-    this.#groups.add(
-      { ...place, reason, handling, example, count: 1, since: at, until: at },
-      (group) => ({ ...group, example: withOwnTexts(example) }),
-    )
+  add({ route, scope, token }: WriteInfo, refusal: Refusal, at: number): void {
+    if (refusal.reason === 'stale') this.#staleTokens.add(hashOf(`${scope} ${token}`), at)
+    this.#groups.count({ route, isPass: false }, refusal, at)
   }
 
   passed(example: Example, at: number): void {
@@ -40,7 +31,7 @@ export class RefusedReads {
   /** Also drops what is older than 26 hours, or than `keepMs`. */
   read(now: number, keepMs: number): ReadRecord {
     const since = now - Math.min(keepMs, NIGHTLY_MS)
-    for (const group of this.#groups.take()) if (group.until >= since) this.#groups.add(group)
+    this.#groups.expire(now, now - since)
     return {
       groups: this.#groups.all().map((group) => ({ ...group })),
       staleTokens: this.#staleTokens.read(since),

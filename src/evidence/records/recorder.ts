@@ -3,16 +3,23 @@ import { codeOf } from '../../base/errors.ts'
 import { readingWord } from '../../model/methods.ts'
 import type { Outcome } from '../../model/outcome.ts'
 import type { Client, WriteInfo } from '../../model/sender.ts'
+import { announcesWork } from '../../model/settle.ts'
 import { ownCopy } from '../../base/text.ts'
 import { formatToken } from '../../model/token.ts'
 import type { Write as FencedWrite } from '../../core/fence/write.ts'
 import type { RequestHeaders } from '../../http/headers.ts'
-import type { Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
-import { Examples, shorten, withOwnTexts, type Describe, type RecordedWrite } from './examples.ts'
+import type { ForwardedWrite, Unenforced, WriteEvent } from '../../core/proxy/write-event.ts'
+import {
+  boundedName,
+  exampleOf,
+  shorten,
+  withOwnTexts,
+  type Describe,
+  type RecordedWrite,
+} from './examples.ts'
 import { InvalidRequests } from './invalid.ts'
 import { LastSeen } from './last-seen.ts'
 import { FloorRefusals } from './below-floor.ts'
-import { completeRecords } from './complete.ts'
 import { CutOffs } from './cut-offs.ts'
 import { DeclaredNames } from './names.ts'
 import { MAX_UNLISTED, requestKey, senderKey } from './passed.ts'
@@ -28,7 +35,6 @@ import {
   countOutcome,
   countRejection,
   countResult,
-  extendOutage,
   extendStreak,
 } from './route-record.ts'
 import { RefusalTable, routeKey } from './refusal-table.ts'
@@ -36,7 +42,7 @@ import { dispositionOf, isRefusal, resultOf } from './result.ts'
 import { dropDetails, dropGroup } from './retention.ts'
 import { RouteRecords } from './routes.ts'
 import { applySettings } from './settings-change.ts'
-import { TimeRecorder } from './times.ts'
+import { recordDuration, recordUnfinished } from './times.ts'
 import {
   FAILED_HANDSHAKES,
   LISTED_MS,
@@ -46,10 +52,8 @@ import {
   type InvalidRequest,
   type LostMarks,
   type Records,
-  type RouteKey,
   type RouteRecord,
-  type RefusalGroup,
-  type StoredRecords,
+  type Refusal,
   type Summary,
 } from './types.ts'
 
@@ -71,8 +75,6 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   readonly #settings: () => RecordSettings
   readonly #describe: Describe<Write>
   readonly #now: () => number
-  readonly #examples: Examples<Write>
-  readonly #times: TimeRecorder<Write>
   readonly #routes = new RouteRecords(() => this.#applied)
   readonly #refusals = new RefusalTable()
   readonly #recent = new RecentRecorder<Write>(
@@ -103,8 +105,6 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     this.#settings = settings
     this.#describe = describe
     this.#now = now
-    this.#examples = new Examples(describe)
-    this.#times = new TimeRecorder(this.#examples)
     this.#applied = settings()
     const { upstream, digest, leasesDigest } = this.#applied
     this.#summary = {
@@ -138,7 +138,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     const isCurrent = settings.digest === this.#applied.digest
     this.hasChanged = true
     record.until = now
-    countResult(record, result, 1)
+    countResult(record, result)
     if (result === 'stale') this.belowFloor.record(event.write, now)
     if (event.kind === 'observed') record.observed++
     if (isCurrent) this.#recent.add(record, write, event, hasToken, settings.catchAll, now)
@@ -147,8 +147,9 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     if (word !== undefined && hasToken) this.#readsWithToken.add(word)
     if (disposition !== 'fenced' && isRefusal(result)) {
       const { refusedName } = event.write
-      const example = this.#examples.of(write, settings, refusedName)
-      this.#addRefusal(record, result, disposition, example, now)
+      const name = refusedName && { name: boundedName(refusedName) }
+      const example = { ...this.#exampleOf(write, settings), ...name }
+      this.#refusals.count(record, { reason: result, handling: disposition, example }, now)
       if (disposition === 'refused' && !STALE.has(result))
         this.#refused.add('writes', refusedName, now)
     }
@@ -161,22 +162,28 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       this.#recordPassing(record, write, outcome, settings, now)
     // The time limits of a fenced route do not apply to the writes that it lets pass.
     if (disposition !== 'passed' || record.mode === 'pass')
-      this.#times.record(record, write, event, settings, now)
+      this.#recordTimes(record, write, event, settings, now)
   }
 
   /** Records that a write is still open, and has waited `durationMs` for the upstream. */
   recordOpen(write: Write, route: string, durationMs: number, settings: RecordSettings): void {
-    const now = this.#now()
+    const at = this.#now()
+    const example = () => withOwnTexts(this.#exampleOf(write, settings))
+    recordDuration(
+      this.#routes.of(route, false, at),
+      { at, durationMs, example },
+      settings.responseTimeoutMs,
+    )
     this.hasChanged = true
-    this.#times.recordDuration(this.#routes.of(route, false, now), write, durationMs, settings, now)
   }
 
   /** An observed write was still open when a newer owner's write began. */
   recordOverlap(write: Write, route: string, settings: RecordSettings): void {
     const now = this.#now()
     const record = this.#routes.of(route, false, now)
+    const example = this.#exampleOf(write, settings)
+    this.#refusals.count(record, { reason: OVERLAPPED, handling: 'observed', example }, now)
     this.hasChanged = true
-    this.#addRefusal(record, OVERLAPPED, 'observed', this.#examples.of(write, settings), now)
   }
 
   /** The upstream may have got only a part of this write's body. */
@@ -208,10 +215,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   }
 
   /** `cause` is the part of the read or the claim that was refused, or would be. */
-  recordRefusedRead(
-    cause: WriteInfo,
-    refusal: Pick<RefusalGroup, 'reason' | 'handling' | 'example'>,
-  ): void {
+  recordRefusedRead(cause: WriteInfo, refusal: Refusal): void {
     const now = this.#now()
     if (refusal.reason === 'stale') this.belowFloor.record(cause, now)
     this.#reads.add(cause, refusal, now)
@@ -232,11 +236,9 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       this.#summary.unreachable = undefined
       this.hasChanged = true
     } else if (outcome.why === 'unreachable') {
-      this.#summary.unreachable = extendOutage(
-        this.#summary.unreachable,
-        describeCause(outcome.cause),
-        this.#now(),
-      )
+      const [now, outage] = [this.#now(), this.#summary.unreachable]
+      const ongoing = now - (outage?.until ?? 0) < NIGHTLY_MS ? outage : undefined
+      this.#summary.unreachable = extendStreak(ongoing, describeCause(outcome.cause), now)
       this.hasChanged = true
     }
   }
@@ -321,9 +323,8 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
   }
 
   /** Adds the records of an earlier run. The current run may have seen writes already. */
-  restore(stored: StoredRecords): void {
+  restore(earlier: Records): void {
     this.follow()
-    const earlier = completeRecords(stored, this.#applied)
     applySettings(earlier, earlier.routes, this.#applied)
     addEarlierSummary(this.#summary, earlier)
     this.#refused.restore(earlier.refused)
@@ -387,26 +388,26 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     for (const name of names) this.#recentNames.add(name, event.route, result, now)
   }
 
-  #addRefusal(
-    { route, isPass }: RouteKey,
-    reason: string,
-    disposition: RefusalGroup['handling'],
-    example: Example,
-    now: number,
+  #exampleOf(write: Write, { tokenHeader }: RecordSettings): Example {
+    return exampleOf(write, this.#describe, tokenHeader)
+  }
+
+  #recordTimes(
+    record: RouteRecord,
+    write: Write,
+    { outcome, upstreamMs: durationMs }: ForwardedWrite,
+    settings: RecordSettings,
+    at: number,
   ): void {
-    const group = {
-      route,
-      isPass,
-      reason,
-      handling: disposition,
-      rest: undefined,
-      example,
-      placement: '',
-      count: 1,
-      since: now,
-      until: now,
-    }
-    this.#refusals.add(group, () => ({ ...group, example: withOwnTexts(example) }))
+    if (durationMs === undefined) return
+    const { responseTimeoutMs: limitMs } = settings
+    const timed = { at, durationMs, example: () => withOwnTexts(this.#exampleOf(write, settings)) }
+    recordDuration(record, timed, limitMs)
+    if (outcome.kind === 'responded') {
+      if (announcesWork(outcome.status, write.rules?.settle ?? settings.settle))
+        recordUnfinished(record, timed, outcome.status)
+    } else if (outcome.why === 'timeout')
+      record.timeout = { ...timed, example: timed.example(), limitMs }
   }
 
   /** Records an observed write that enforcing would have admitted. */
@@ -417,7 +418,7 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
     settings: RecordSettings,
     at: number,
   ): void {
-    const example = this.#examples.of(write, settings)
+    const example = this.#exampleOf(write, settings)
     for (const key of [requestKey(example), senderKey(example)])
       this.#passed.add(this.#passed.get(key) > 0 ? key : ownCopy(key), at)
     if (outcome.kind === 'responded' && this.#isCurrentUpstream(settings))

@@ -1,5 +1,12 @@
 import { NIGHTLY_MS } from '../../base/duration.ts'
-import { isLaterMinute, LISTED_MS, type RefusalGroup, type RouteKey } from './types.ts'
+import { withOwnTexts } from './examples.ts'
+import {
+  isLaterMinute,
+  LISTED_MS,
+  type Refusal,
+  type RefusalGroup,
+  type RouteKey,
+} from './types.ts'
 
 /**
  * The limits apply separately to each reason and disposition, and to writes with and without a
@@ -53,6 +60,23 @@ export class RefusalTable {
    * one before.
    */
   #last: { group: RefusalGroup; reason: Reason; sender: Sender | undefined } | undefined
+
+  /** Counts one request. Its example is copied only if it is kept. */
+  count({ route, isPass }: RouteKey, { reason, handling, example }: Refusal, at: number): void {
+    const group = {
+      route,
+      isPass,
+      reason,
+      handling,
+      rest: undefined,
+      example,
+      placement: '',
+      count: 1,
+      since: at,
+      until: at,
+    }
+    this.add(group, () => ({ ...group, example: withOwnTexts(example) }))
+  }
 
   /** Takes ownership of `group`. */
   add(group: RefusalGroup, keep: Keep = (same) => same): void {

@@ -1,19 +1,9 @@
 /** Creates, updates and combines the record of one route. */
-import { NIGHTLY_MS } from '../../base/duration.ts'
 import type { Outcome } from '../../model/outcome.ts'
 import { createRecentWrites } from './recent.ts'
 import { addDropped } from './retention.ts'
-import {
-  HOUR_MS,
-  isLaterMinute,
-  type Answers,
-  type Mode,
-  type Records,
-  type RouteKey,
-  type RouteRecord,
-  type SlowWrite,
-  type Streak,
-} from './types.ts'
+import { addSlowWrite } from './times.ts'
+import { type Answers, type Mode, type RouteKey, type RouteRecord, type Streak } from './types.ts'
 
 export function createRouteRecord(
   { route, isPass }: RouteKey,
@@ -36,8 +26,6 @@ export function createRouteRecord(
     lastSuccessAt: 0,
     lastFailureAt: 0,
     lastFencedAt: 0,
-    answers: undefined,
-    rejections: undefined,
     slowest: [],
     overdue: [],
     timeout: undefined,
@@ -58,7 +46,7 @@ export function modeOfOtherRoutes(
     : 'observe'
 }
 
-export function countResult({ results }: RouteRecord, result: string, count: number): void {
+export function countResult({ results }: RouteRecord, result: string, count = 1): void {
   results[result] = (results[result] ?? 0) + count
 }
 
@@ -99,40 +87,6 @@ export function addAnswers(known: Answers | undefined, more: Answers): Answers {
 
 export function extendStreak(streak: Streak | undefined, reason: string, now: number): Streak {
   return { count: (streak?.count ?? 0) + 1, since: streak?.since ?? now, until: now, reason }
-}
-
-export function extendOutage(
-  outage: Records['unreachable'],
-  reason: string,
-  now: number,
-): Records['unreachable'] {
-  const all = extendStreak(outage, reason, now)
-  const followsGap = outage !== undefined && now - outage.until > NIGHTLY_MS
-  if (!followsGap && outage?.afterGap === undefined) return all
-  return { ...all, afterGap: extendStreak(followsGap ? undefined : outage.afterGap, reason, now) }
-}
-
-/**
- * Whether a write that ends `now` is slower than the last in the list, or has ended in a later
- * minute.
- */
-export function isWorthKeeping(
-  slowest: readonly SlowWrite[],
-  durationMs: number,
-  now: number,
-): boolean {
-  const last = slowest.at(-1)
-  return last === undefined || durationMs > last.durationMs || isLaterMinute(now, last.at)
-}
-
-/** Keeps the slowest write of all, one for each of the last 26 hours, and the newest. */
-export function addSlowWrite(slowest: readonly SlowWrite[], write: SlowWrite): SlowWrite[] {
-  const slower = slowest.filter(({ durationMs }) => durationMs > write.durationMs)
-  const hourly = slower.filter(({ at }, i) => {
-    const earlier = slower[i - 1]
-    return earlier === undefined || (write.at - at < NIGHTLY_MS && at - earlier.at >= HOUR_MS)
-  })
-  return [...hourly, write]
 }
 
 /** Adds the record of an earlier run to `record`, except for its groups of refusals. */

@@ -4,8 +4,8 @@
  * which does not load zod.
  *
  * The names of the fields are a format that other releases read. So `rows`, `handling` and `rest`
- * keep their names, although the code speaks of groups, dispositions and others. A new field must be optional. If every record needs it, `complete.ts` gives it
- * a value in the stored records that lack it.
+ * keep their names, although the code speaks of groups, dispositions and others. A new field must be optional, or
+ * have a default for the stored records that lack it.
  */
 import * as z from 'zod'
 
@@ -22,6 +22,7 @@ export function createSchema() {
   const hash = count
   /** At most the highest time that a `Date` can hold. */
   const time = z.number().min(0).max(8.64e15)
+  const listOf = <T extends z.ZodType>(item: T) => z.array(item).default(() => [])
   const period = z.object({ count, since: time, until: time })
 
   const mode = z.enum(['enforce', 'observe', 'pass'])
@@ -145,7 +146,7 @@ export function createSchema() {
      */
     mode: maybe(mode),
     /** See `RecordSettings.digestOf`. */
-    digest: text.optional(),
+    digest: text.default(''),
     /** The writes up to this time came under other settings than those of `digest`. */
     outdatedUntil: time.optional(),
     recent: recentWrites.optional(),
@@ -190,7 +191,7 @@ export function createSchema() {
      * Like `slowest`, for the writes that outlasted `responseTimeout`. So a faster write cannot
      * displace the last of them.
      */
-    overdue: z.array(slowWrite).optional(),
+    overdue: listOf(slowWrite),
     /** The last write that the upstream did not respond to in time. */
     timeout: maybe(timedOutWrite),
     /** For each status in `settleAfter` below 400: the last write that got it. */
@@ -301,7 +302,7 @@ export function createSchema() {
   const failedHandshake = z.object({ code: text, at: time })
 
   /** When each hash was last seen. */
-  const lastSeen = z.array(z.tuple([hash, time]))
+  const lastSeen = listOf(z.tuple([hash, time]))
 
   /** The reads and claims that were refused, or would be. */
   const readRecord = z.object({
@@ -337,45 +338,40 @@ export function createSchema() {
     since: time,
     /** The upstream that `unreachable` and the failures refer to. */
     upstream: text,
-    /** See `RecordSettings` for these two. */
-    digest: text.optional(),
-    leasesDigest: text.optional(),
+    /**
+     * See `RecordSettings` for these two. Records without `digest` count a 4xx as a success, so
+     * their successes prove nothing, as after a change of the settings.
+     */
+    digest: text.default(''),
+    leasesDigest: text.default(''),
     routes: z.array(routeRecord),
-    /** The requests that could not connect to the upstream, since its last response. */
-    unreachable: maybe(
-      streak.extend({
-        /**
-         * If over 26 hours have passed between two of these requests: those after the last such
-         * gap.
-         */
-        afterGap: streak.optional(),
-      }),
-    ),
+    /** The requests that could not connect to the upstream, since its last response or a pause of 26 hours. */
+    unreachable: maybe(streak),
     /** When the upstream last responded, or 0. */
-    respondedAt: time.optional(),
+    respondedAt: time.default(0),
     /** By scope: when its owner has last written. */
-    owners: lastSeen.optional(),
+    owners: lastSeen,
     /**
      * When each sender and path was last seen with a token, on any route. Recorded only while some
      * route covers every path.
      */
-    withToken: lastSeen.optional(),
+    withToken: lastSeen,
     leases: leaseRecord,
     lostMarks: maybe(lostMarks),
     /** The `readingWord` of each request that has come with a token. */
-    readsWithToken: z.array(text).optional(),
+    readsWithToken: listOf(text),
     /** By `requestKey` and `senderKey`: the last observed write that would have passed. */
-    passed: z.array(z.tuple([text, time])).optional(),
+    passed: listOf(z.tuple([text, time])),
     /** Absent if no write has declared a name. */
     names: nameRecord.optional(),
     /** Absent if there was no such request. */
     invalid: invalidRecord.optional(),
     /** Absent if the issue floor has refused nothing. */
     belowFloor: z.array(floorRefusal).optional(),
-    recentNames: z.array(nameWrites).optional(),
+    recentNames: listOf(nameWrites),
     refused: refusedRecord.optional(),
     /** The last `FAILED_HANDSHAKES`. */
-    handshakes: z.array(failedHandshake).optional(),
+    handshakes: listOf(failedHandshake),
     /** A replica of 1.0.4 sends neither of these two. */
     reads: readRecord.optional(),
     cutOffs: cutOffRecord.optional(),

@@ -1,75 +1,59 @@
-import { announcesWork } from '../../model/settle.ts'
-import type { ForwardedWrite } from '../../core/proxy/write-event.ts'
-import { withOwnTexts, type Examples, type RecordedWrite } from './examples.ts'
-import type { RecordSettings } from '../record-settings.ts'
-import { addSlowWrite, isWorthKeeping } from './route-record.ts'
-import { isLaterMinute, type Example, type RouteRecord } from './types.ts'
-
 /**
  * Records the writes of a route that were slow, timed out, or got a response after which the API
  * may still work.
  */
-export class TimeRecorder<Write extends RecordedWrite> {
-  readonly #examples: Examples<Write>
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import { HOUR_MS, isLaterMinute, type Example, type RouteRecord, type SlowWrite } from './types.ts'
 
-  constructor(examples: Examples<Write>) {
-    this.#examples = examples
-  }
+export interface TimedWrite {
+  readonly at: number
+  readonly durationMs: number
+  /** Called only if the write is kept, because describing every write would cost too much. */
+  readonly example: () => Example
+}
 
-  record(
-    record: RouteRecord,
-    write: Write,
-    { outcome, upstreamMs: durationMs }: ForwardedWrite,
-    settings: RecordSettings,
-    at: number,
-  ): void {
-    if (durationMs === undefined) return
-    const settle = write.rules?.settle ?? settings.settle
-    this.recordDuration(record, write, durationMs, settings, at)
-    if (outcome.kind === 'responded') {
-      if (announcesWork(outcome.status, settle))
-        this.#recordUnfinished(record, write, outcome.status, settings, at)
-    } else if (outcome.why === 'timeout') {
-      const example = this.#exampleOf(write, settings)
-      record.timeout = { example, at, durationMs, limitMs: settings.responseTimeoutMs }
-    }
-  }
+/** `limitMs` is `responseTimeout`. */
+export function recordDuration(record: RouteRecord, write: TimedWrite, limitMs: number): void {
+  const { at, durationMs, example } = write
+  if (isWorthKeeping(record.slowest, durationMs, at))
+    record.slowest = addSlowWrite(record.slowest, { example: example(), at, durationMs })
+  if (durationMs > limitMs && isWorthKeeping(record.overdue, durationMs, at))
+    record.overdue = addSlowWrite(record.overdue, { example: example(), at, durationMs })
+}
 
-  recordDuration(
-    record: RouteRecord,
-    write: Write,
-    durationMs: number,
-    settings: RecordSettings,
-    at: number,
-  ): void {
-    if (isWorthKeeping(record.slowest, durationMs, at)) {
-      const example = this.#exampleOf(write, settings)
-      record.slowest = addSlowWrite(record.slowest, { example, at, durationMs })
-    }
-    if (durationMs > settings.responseTimeoutMs && isWorthKeeping(record.overdue, durationMs, at)) {
-      const example = this.#exampleOf(write, settings)
-      record.overdue = addSlowWrite(record.overdue, { example, at, durationMs })
-    }
+export function recordUnfinished(
+  { unfinished }: RouteRecord,
+  { at, example }: TimedWrite,
+  status: number,
+): void {
+  const known = unfinished.find((one) => one.status === status)
+  if (known === undefined) {
+    unfinished.push({ example: example(), at, status })
+    return
   }
+  if (isLaterMinute(at, known.at)) known.example = example()
+  known.at = at
+}
 
-  #recordUnfinished(
-    { unfinished }: RouteRecord,
-    write: Write,
-    status: number,
-    settings: RecordSettings,
-    at: number,
-  ): void {
-    const known = unfinished.find((one) => one.status === status)
-    if (known === undefined) {
-      unfinished.push({ example: this.#exampleOf(write, settings), at, status })
-      return
-    }
-    // Some APIs respond to every write with 202, and describing each would cost too much.
-    if (isLaterMinute(at, known.at)) known.example = this.#exampleOf(write, settings)
-    known.at = at
-  }
+/**
+ * Whether a write that ends `now` is slower than the last in the list, or has ended in a later
+ * minute.
+ */
+export function isWorthKeeping(
+  slowest: readonly SlowWrite[],
+  durationMs: number,
+  now: number,
+): boolean {
+  const last = slowest.at(-1)
+  return last === undefined || durationMs > last.durationMs || isLaterMinute(now, last.at)
+}
 
-  #exampleOf(write: Write, settings: RecordSettings): Example {
-    return withOwnTexts(this.#examples.of(write, settings))
-  }
+/** Keeps the slowest write of all, one for each of the last 26 hours, and the newest. */
+export function addSlowWrite(slowest: readonly SlowWrite[], write: SlowWrite): SlowWrite[] {
+  const slower = slowest.filter(({ durationMs }) => durationMs > write.durationMs)
+  const hourly = slower.filter(({ at }, i) => {
+    const earlier = slower[i - 1]
+    return earlier === undefined || (write.at - at < NIGHTLY_MS && at - earlier.at >= HOUR_MS)
+  })
+  return [...hourly, write]
 }

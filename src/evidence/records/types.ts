@@ -5,23 +5,14 @@
 import type * as z from 'zod'
 import type { createSchema } from './schema.ts'
 
-/** Records as any release may have stored them. See `complete.ts`. */
+/** Records as any release may have stored them. See `stored.ts`. */
 export type StoredRecords = z.infer<ReturnType<typeof createSchema>>
 export type StoredRoute = Item<StoredRecords['routes']>
 
-export type Records = Complete<
-  Omit<StoredRecords, 'routes'> & { routes: RouteRecord[] },
-  | 'digest'
-  | 'leasesDigest'
-  | 'respondedAt'
-  | 'owners'
-  | 'withToken'
-  | 'readsWithToken'
-  | 'passed'
-  | 'recentNames'
-  | 'refused'
-  | 'handshakes'
->
+export type Records = Omit<StoredRecords, 'routes' | 'refused'> & {
+  routes: RouteRecord[]
+  refused: RefusedRecord
+}
 
 /** The part of the records that consists of plain values, and belongs to no route. */
 export type Summary = Pick<
@@ -37,22 +28,18 @@ export type Summary = Pick<
   | 'handshakes'
 >
 
-/** Makes these keys required. */
-type Complete<T, Key extends keyof T> = Omit<T, Key> & { [K in Key]-?: NonNullable<T[K]> }
-
 /** The item type of a list that may be undefined. */
 type Item<List extends readonly unknown[] | undefined> = NonNullable<List>[number]
 
-export type RouteRecord = Complete<
-  Omit<StoredRoute, 'refusals' | 'failures'>,
-  'digest' | 'recent' | 'overdue'
->
+export type RouteRecord = Omit<StoredRoute, 'recent' | 'refusals' | 'failures'> & {
+  recent: RecentWrites
+}
 export type RouteKey = Pick<RouteRecord, 'route' | 'isPass'>
 export type Mode = NonNullable<RouteRecord['mode']>
 export type Answers = NonNullable<RouteRecord['answers']>
 export type Streak = NonNullable<RouteRecord['rejections']>
 
-export type RecentWrites = RouteRecord['recent']
+export type RecentWrites = NonNullable<StoredRoute['recent']>
 export type RecentWrite = Item<RecentWrites['counted']>
 export type StaleWrite = Item<RecentWrites['stale']>
 export type TokenlessWrite = Item<RecentWrites['tokenless']>
@@ -60,9 +47,10 @@ export type TokenlessWrite = Item<RecentWrites['tokenless']>
 export type SlowWrite = Item<RouteRecord['slowest']>
 
 export type RefusalGroup = Item<RouteRecord['rows']>
+export type Refusal = Pick<RefusalGroup, 'reason' | 'handling' | 'example'>
 export type Example = RefusalGroup['example']
 export type DroppedRefusals = Item<RouteRecord['dropped']>
-export type RefusedRecord = Records['refused']
+export type RefusedRecord = NonNullable<StoredRecords['refused']>
 export type RefusedPeriod = Item<RefusedRecord['periods']>
 
 export type NameRecord = NonNullable<Records['names']>

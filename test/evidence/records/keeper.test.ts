@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { HistoryError } from '../../../src/evidence/history/history.ts'
-import { completeRecords } from '../../../src/evidence/records/complete.ts'
 import { RecordKeeper } from '../../../src/evidence/records/keeper.ts'
 import { formatRecords, parseRecords } from '../../../src/evidence/records/stored.ts'
 import { DAY_MS } from '../../../src/evidence/records/types.ts'
@@ -20,10 +19,7 @@ function keep(t: TestContext, text: string) {
     (message) => warnings.push(message),
   )
   t.after(() => keeper.close())
-  const storedWrites = () =>
-    countAll(
-      completeRecords(parseRecords(disk.text) ?? assert.fail(disk.text), it.settings.recording),
-    ).writes
+  const storedWrites = () => countAll(parseRecords(disk.text) ?? assert.fail(disk.text)).writes
   return { it, disk, keeper, warnings, storedWrites }
 }
 

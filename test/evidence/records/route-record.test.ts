@@ -1,11 +1,8 @@
 /** The mode and the slowest writes in the record of a route. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import {
-  addSlowWrite,
-  isWorthKeeping,
-  modeOfOtherRoutes,
-} from '../../../src/evidence/records/route-record.ts'
+import { modeOfOtherRoutes } from '../../../src/evidence/records/route-record.ts'
+import { addSlowWrite, isWorthKeeping } from '../../../src/evidence/records/times.ts'
 import { HOUR_MS, type SlowWrite } from '../../../src/evidence/records/types.ts'
 
 test('further routes count as enforced only if some route enforces, and none observes', () => {

@@ -298,7 +298,6 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
 
   'src/evidence/records/recorder.ts': RECORDER_TESTS,
   'src/evidence/records/routes.ts': RECORDER_TESTS,
-  'src/evidence/records/complete.ts': RECORDER_TESTS,
   'src/evidence/records/cut-offs.ts': ['explain/status/cut-offs.slow'],
   'src/evidence/records/reads.ts': ['explain/status/reads.slow'],
   'src/evidence/records/examples.ts': RECORDER_TESTS,
@@ -332,7 +331,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/evidence/records/refused.ts': ['explain/findings/lost-work', 'evidence/records/restore'],
   'src/evidence/client-certificates.ts': ['evidence/client-certificates'],
   'src/evidence/records/keeper.ts': ['evidence/records/keeper'],
-  'src/evidence/records/stored.ts': ['evidence/records/restore', 'evidence/records/keeper'],
+  'src/evidence/records/stored.ts': ['evidence/records/stored', 'evidence/records/restore', 'evidence/records/keeper'],
   'src/evidence/record-settings.ts': [
     'evidence/record-settings',
     'evidence/records/settings-change',

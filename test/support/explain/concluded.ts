@@ -9,7 +9,7 @@ import type { Overview } from '../../../src/explain/views.ts'
 import { loadConfig } from '../../../src/config/config.ts'
 import { Routes } from '../../../src/core/routing/route.ts'
 import { createRecordSettings } from '../../../src/evidence/record-settings.ts'
-import { completeRecords } from '../../../src/evidence/records/complete.ts'
+import { Recorder } from '../../../src/evidence/records/recorder.ts'
 import { createRouteRecord } from '../../../src/evidence/records/route-record.ts'
 import type { Records } from '../../../src/evidence/records/types.ts'
 
@@ -24,15 +24,16 @@ const routes = new Routes({ routes: config.routes, tokenHeader: 'fencing-token' 
 function healthyRecords(now: number): Records {
   const since = now - 3_600_000
   const record = createRouteRecord({ route: ROUTE, isPass: false }, 'enforce', '', since)
-  const stored = {
-    since,
-    upstream: config.upstream.url,
+  const recorder = new Recorder(
+    () => createRecordSettings(config),
+    () => assert.fail(),
+    () => since,
+  )
+  return {
+    ...recorder.read(),
     routes: [{ ...record, results: { accepted: 5_000 }, fenced: 5_000, lastFencedAt: now }],
-    unreachable: undefined,
     leases: { lastValidAt: now, refusals: undefined, senders: [] },
-    lostMarks: undefined,
   }
-  return completeRecords(stored, createRecordSettings(config))
 }
 
 /** The report of a replica that has only these records to tell of. */

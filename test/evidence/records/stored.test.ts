@@ -42,12 +42,8 @@ test('their last success and the failures since become the recent writes, in ord
   assert.deepEqual(recentWritesOf(upgraded()), ['1 worked', '2 500', '3 missing'])
 })
 
-test('those writes are outdated by another upstream or mode, and only then', () => {
-  const outdatedUntil = (changes: object) =>
-    upgraded(changes).recorder.read().routes[0]?.outdatedUntil
-  assert.equal(outdatedUntil({ upstream: 'http://127.0.0.1:2' }), STORED_ROUTE.until)
-  assert.equal(outdatedUntil({ observe: true }), STORED_ROUTE.until)
-  assert.equal(outdatedUntil({ clients: [] }), undefined)
+test('those writes count as outdated, because their settings are not known', () => {
+  assert.equal(upgraded().recorder.read().routes[0]?.outdatedUntil, STORED_ROUTE.until)
 })
 
 test('their refusals count as lost work for 26 hours', () => {
