@@ -50,7 +50,8 @@ export function currentMode(group: RefusalGroup, evidence: Recorded): Mode {
     return onlyObserves ? 'observe' : 'enforce'
   }
   if (reason === 'unscoped' && route.missingScope === 'pass') return 'pass'
-  const lacksToken = reason === 'missing' || (reason === 'unmatched' && !example.hasToken)
+  // Any other reason lay in the earlier route.
+  const lacksToken = !example.hasToken && (reason === 'missing' || route.path !== group.route)
   return lacksToken && route.missingToken === 'pass' ? 'pass' : route.mode
 }
 

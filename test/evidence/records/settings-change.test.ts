@@ -139,6 +139,14 @@ test('an observed write needs action under its new route too, unless the setting
   }
 })
 
+test('a request without a token that did not fit its route ends with a route on which the token is optional', () => {
+  const earlier = new Recorded({ routes: [OBSERVED] })
+  earlier.record('POST /jobs/search', 'ambiguous', 'observed', { headers: NO_TOKEN })
+  const optional = { path: '/jobs/search', missingToken: 'pass', mode: 'observe' }
+  for (const it of changed(earlier, { routes: [optional, OBSERVED] }))
+    assert.deepEqual(it.findings(), ['warning not_enforcing'])
+})
+
 test('an observed write that had no route is contradicted when the same request would pass', () => {
   const earlier = new Recorded({ observe: true })
   earlier.record('PUT /v2/jobs/1', 'unmatched', 'observed')
