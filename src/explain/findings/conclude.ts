@@ -14,7 +14,7 @@ import { judgeInvalid, judgeLeaseRefusals, judgeProxies } from './topics/clients
 import { judgeCutOffs } from './topics/cut-offs.ts'
 import { judgeEnforcement } from './topics/enforcing.ts'
 import { judgeBelowFloor, judgeLostMarks } from './topics/marks.ts'
-import { judgeFailingNames, judgeNames } from './topics/names.ts'
+import { judgeNames } from './topics/names.ts'
 import { judgeReads } from './topics/reads.ts'
 import { judgeRefusals } from './topics/refusals.ts'
 import { judgeScopes } from './topics/scopes.ts'
@@ -30,7 +30,6 @@ const RULES: readonly ((evidence: Evidence) => Iterable<Finding>)[] = [
   judgeUnreachable,
   judgeTimes,
   judgeRecentWrites,
-  judgeFailingNames,
   judgeRefusals,
   judgeReads,
   judgeCutOffs,

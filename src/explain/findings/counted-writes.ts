@@ -2,9 +2,11 @@
  * Selects the recent writes that count for or against a route, and merges those of all replicas.
  * Pure.
  */
-import { groupBy, sumBy } from '../../base/lists.ts'
+import { groupBy, groupsByKey, sumBy } from '../../base/lists.ts'
 import { OVERDUE_TIMEOUTS } from '../../model/settle.ts'
 import { longestWaitMs } from '../../config/settle.ts'
+import { declaredScope } from '../../core/routing/declared.ts'
+import { hashOf } from '../../evidence/records/recent.ts'
 import { routeKey } from '../../evidence/records/refusal-table.ts'
 import {
   NO_ROUTE,
@@ -76,6 +78,38 @@ export function countedWrites(evidence: Recorded): CountedWrite[][] {
     )
     return withoutWaits(inOrder([...counted, ...stale]), longestMs)
   })
+}
+
+/**
+ * The recent writes of each name that a route declares, oldest first. `ofRoutes` are those of
+ * `countedWrites`, of which only the stale ones have a scope.
+ */
+export function writesByName(
+  ofRoutes: readonly CountedWrite[],
+  { reports, routes }: Recorded,
+): Map<string, CountedWrite[]> {
+  const stale = groupsByKey(ofRoutes, (write) => 'scope' in write && write.scope)
+  const declaring = routes.all.filter(({ config }) => config.declare !== undefined)
+  const names = new Map<string, CountedWrite[]>()
+  for (const { replica, records } of reports) {
+    for (const { name, route, workedAt, failed } of records.recentNames) {
+      if (
+        !declaring.some(
+          ({ label, declared }) => label === route && declaredScope(declared, name) !== undefined,
+        )
+      )
+        continue
+      const { outdatedUntil = 0 } =
+        records.routes.find((one) => one.route === route && !one.isPass) ?? {}
+      const worked = workedAt.map((at) => ({ result: WORKED, count: 1, since: at, until: at }))
+      const own = [...worked, ...failed].map((one) => ({ ...one, route, replica, outdatedUntil }))
+      const ownStale = stale
+        .get(hashOf(name))
+        ?.filter((one) => one.route === route && one.replica === replica)
+      names.set(name, inOrder([...(names.get(name) ?? []), ...own, ...(ownStale ?? [])]))
+    }
+  }
+  return names
 }
 
 /**

@@ -1,6 +1,6 @@
 import type { Condition } from '../../model/conditions.ts'
 import { NIGHTLY_MS } from '../../base/duration.ts'
-import { groupBy, maxBy } from '../../base/lists.ts'
+import { groupBy, maxBy, unique } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
 import { longestWaitMs } from '../../config/settle.ts'
 import type { OtherSession } from '../../core/fence/replica/status.ts'
@@ -104,8 +104,10 @@ export function showExample({ method, path, sender, userAgent }: Example): Write
 /** How many senders a finding lists at most. */
 export const NAMED_SENDERS = 5
 
-/** The different programs that have sent these writes. */
-export function writersOf(rows: readonly { readonly example: Example }[]): Writer[] {
-  const writers = rows.map(({ example: { sender, userAgent } }) => ({ sender, userAgent }))
-  return groupBy(writers, (writer) => JSON.stringify(writer)).map(([first]) => first)
+/** The first few senders of these requests, and the first few programs. */
+export function sendersOf(groups: readonly { readonly example: Example }[]) {
+  const all: Writer[] = groups.map(({ example: { sender, userAgent } }) => ({ sender, userAgent }))
+  const writers = groupBy(all, (writer) => JSON.stringify(writer)).map(([first]) => first)
+  const senders = unique(all.map(({ sender }) => sender))
+  return { senders: senders.slice(0, NAMED_SENDERS), writers: writers.slice(0, NAMED_SENDERS) }
 }

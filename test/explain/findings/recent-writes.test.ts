@@ -305,13 +305,12 @@ test('the finding outlasts a restart, and needs no action after its own route ha
   ])
 })
 
-test('an outage of earlier days adds to a new one only if the API has not responded since', () => {
-  const severityAfter = (between: string) =>
-    after(`200, 3 x reset, ${between}72h, 3 x reset`, SETTINGS).conclude()[0]?.severity
-  assert.equal(severityAfter(''), 'action')
-  assert.equal(severityAfter('1s, 503 /files/a, '), 'action')
-  for (const response of ['409', '409 /files/a', '200 /files/a'])
-    assert.equal(severityAfter(`1s, ${response}, `), 'warning', response)
+test('failures add up from night to night, but not across a pause of 26 hours', () => {
+  assertEach(severities, {
+    '200, reset, 24h, reset, 24h, reset': 'action',
+    '200, 3 x reset, 26h, 3 x reset': 'warning',
+    '200, 3 x reset, 26h, 2 x reset, 30s, reset': 'action',
+  })
 })
 
 test('an outage goes on if an API that could not be reached responds with a 5xx', () => {

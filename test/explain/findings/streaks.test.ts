@@ -73,19 +73,12 @@ test('a response at another replica with that upstream ends the finding, unless 
   }
 })
 
-test('an outage of earlier days counts towards a new one, unless another replica got a response since', () => {
-  for (const [there, then, expected] of [
-    ['1s', 'unreachable', 'action'],
-    ['1s, 404', 'unreachable', 'warning'],
-    ['1s, 404', '2 x unreachable, 30s, unreachable', 'action'],
-  ] as const) {
-    const [it, other] = replicas()
-    play(it, '2 x unreachable')
-    play(other, there)
-    play(it, `27h, ${then}`)
-    assert.deepEqual(ofApi(it, other), [expected])
-    assert.deepEqual(ofApi(restart(it), other), [expected])
-  }
+test('an outage goes on from night to night, but not across a pause of 26 hours', () => {
+  assertEach((story) => ofApi(restart(after(story.replaceAll('down', 'unreachable')))), {
+    'down, 24h, down, 24h, down': 'action',
+    '2 x down, 26h, down': 'warning',
+    '2 x down, 26h, 2 x down, 30s, down': 'action',
+  })
 })
 
 test("a response of another replica's former upstream does not end the finding", () => {

@@ -257,8 +257,14 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   ],
 
   'src/explain/findings/conclude.ts': ['explain/findings/conclude'],
-  'src/explain/findings/topics/writes.ts': RECENT_WRITES_TESTS,
-  'src/explain/findings/counted-writes.ts': RECENT_WRITES_TESTS,
+  'src/explain/findings/topics/writes.ts': [
+    ...RECENT_WRITES_TESTS,
+    'explain/findings/failing-names',
+  ],
+  'src/explain/findings/counted-writes.ts': [
+    ...RECENT_WRITES_TESTS,
+    'explain/findings/failing-names',
+  ],
   'src/explain/findings/current-route.ts': [
     'evidence/records/settings-change',
     'explain/findings/refusals',
@@ -284,10 +290,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'explain/findings/streaks',
     'explain/findings/proxies',
   ],
-  'src/explain/findings/topics/names.ts': [
-    'explain/findings/names',
-    'explain/findings/failing-names',
-  ],
+  'src/explain/findings/topics/names.ts': ['explain/findings/names'],
   'src/explain/findings/topics/cut-offs.ts': ['explain/status/cut-offs.slow'],
   'src/explain/findings/topics/reads.ts': ['explain/status/reads.slow'],
   'src/explain/findings/route-table.ts': [
@@ -331,7 +334,11 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   'src/evidence/records/refused.ts': ['explain/findings/lost-work', 'evidence/records/restore'],
   'src/evidence/client-certificates.ts': ['evidence/client-certificates'],
   'src/evidence/records/keeper.ts': ['evidence/records/keeper'],
-  'src/evidence/records/stored.ts': ['evidence/records/stored', 'evidence/records/restore', 'evidence/records/keeper'],
+  'src/evidence/records/stored.ts': [
+    'evidence/records/stored',
+    'evidence/records/restore',
+    'evidence/records/keeper',
+  ],
   'src/evidence/record-settings.ts': [
     'evidence/record-settings',
     'evidence/records/settings-change',

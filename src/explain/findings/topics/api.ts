@@ -25,18 +25,16 @@ export function* judgeUnreachable(evidence: Recorded): Iterable<Finding> {
       .map((other) => other.records)
       .filter(({ upstream }) => upstream === records.upstream)
     const lastResponseAt = latest(alike.map(({ respondedAt }) => respondedAt))
-    // If any replica has had a response since the outage began, drop the failures of earlier days.
-    const streak = lastResponseAt > outage.since ? (outage.afterGap ?? outage) : outage
     // The same address may lead to another API at each replica, so a response there does not end a
     // current outage.
-    const isCurrent = hasLasted(streak) && now - streak.until < RESTART_MS
-    if (!isCurrent && lastResponseAt > streak.until) continue
+    const isCurrent = hasLasted(outage) && now - outage.until < RESTART_MS
+    if (!isCurrent && lastResponseAt > outage.until) continue
     const writes = alike
       .flatMap(({ routes }) => routes.flatMap(({ recent }) => recent.counted))
       .filter(({ result, until }) => result === 'unreachable' && until >= lastResponseAt)
     const failsEveryWrite = isFailingNow(streakOf(writes), evidence)
-    const severity = hasLasted(streak) || failsEveryWrite ? 'action' : 'warning'
-    yield { kind: 'api_unreachable', severity, replica, routes: [], ...factsOf(streak) }
+    const severity = hasLasted(outage) || failsEveryWrite ? 'action' : 'warning'
+    yield { kind: 'api_unreachable', severity, replica, routes: [], ...factsOf(outage) }
   }
 }
 

@@ -20,9 +20,6 @@ import type { Finding, InvalidRequests, LeasesRefused, UnlistedProxy } from '../
 import { factsOf, REFUSALS_IN_A_ROW, streakOf } from '../streaks.ts'
 import { atReplica, nameSender, sayIfOutdated, type Described } from '../wording.ts'
 
-/** This many invalid requests with a token cause a warning even if later writes have succeeded. */
-const MANY = 10
-
 export function* judgeInvalid(evidence: Recorded): Iterable<Finding> {
   const { reports, now } = evidence
   const all = reports.flatMap(({ records }) => records.invalid ?? [])
@@ -53,7 +50,7 @@ function areWorkersAffected(evidence: Recorded, groups: readonly InvalidGroup[])
   const withToken = groups.filter(({ hasToken }) => hasToken)
   const lastSuccessAt = latest(routeRecords(evidence).map((record) => record.lastSuccessAt))
   return (
-    sumBy(withToken, ({ count }) => count) >= MANY ||
+    sumBy(withToken, ({ count }) => count) >= REFUSALS_IN_A_ROW ||
     withToken.some(({ until }) => until > lastSuccessAt)
   )
 }

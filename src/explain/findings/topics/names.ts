@@ -1,32 +1,21 @@
 /**
- * Findings about declared names: which are in use, which fail, and whether two of them change one
- * URL. Names are untrusted client input.
+ * Findings about declared names: which are in use, and whether two of them change one URL.
+ * Names are untrusted client input.
  */
-import { NIGHTLY_MS } from '../../../base/duration.ts'
-import { groupBy, groupsByKey, sumBy, unique } from '../../../base/lists.ts'
+import { groupBy, sumBy } from '../../../base/lists.ts'
 import { declaredScope } from '../../../core/routing/declared.ts'
 import type { Routes } from '../../../core/routing/route.ts'
 import type { CompiledRoute } from '../../../core/routing/scope.ts'
 import { readablePath } from '../../../http/target.ts'
 import { areInConflict, MAX_CONFLICTS, pairOf } from '../../../evidence/records/names.ts'
-import { hashOf } from '../../../evidence/records/recent.ts'
-import { WORKED, type Change, type Conflict } from '../../../evidence/records/types.ts'
+import type { Change, Conflict } from '../../../evidence/records/types.ts'
 import { resolveExample } from '../../../evidence/routes/example.ts'
 import { pathNamesResource } from '../../../evidence/routes/resource-path.ts'
 import type { Overview } from '../../views.ts'
 import { ago, andOthers, readable } from '../../words.ts'
-import { countedWrites, currentWrites, inOrder, type CountedWrite } from '../counted-writes.ts'
-import { isoTime, routeRecords, writersOf, type Recorded } from '../evidence.ts'
-import type {
-  ApiFailing,
-  Finding,
-  NamedWrite,
-  NamesConflict,
-  NameView,
-  WritesRefused,
-} from '../finding.ts'
+import { isoTime, isRecent, type Recorded } from '../evidence.ts'
+import type { Finding, NamedWrite, NamesConflict, NameView } from '../finding.ts'
 import type { Described } from '../wording.ts'
-import { findOutdated, findTrouble, HANDFUL, judgeRoutes, toFinding, underName } from './writes.ts'
 
 /**
  * Lists the names in use, the most recently used first. An item that counts all unlisted names
@@ -48,91 +37,12 @@ export function listDeclaredNames({ reports, routes }: Recorded): NameView[] | u
   }))
 }
 
-type Failing = ApiFailing | WritesRefused
-
-/**
- * Warns of each declared name whose writes fail on a route that works. Names are judged by the same
- * rule as routes (writes.ts).
- */
-export function judgeFailingNames(evidence: Recorded): Finding[] {
-  const listed = new Set(evidence.config.routes.flatMap(({ declare = [] }) => declare))
-  const failing = writesByName(evidence).flatMap(({ name, writes }) => {
-    const trouble = findTrouble(currentWrites(writes), evidence) ?? findOutdated(writes, evidence)
-    if (trouble === undefined) return []
-    const finding = toFinding({ ...trouble, needsAction: false }, evidence)
-    // A name from a pattern may be used only once, so that no success follows an ordinary failure.
-    // Report such a name only after more than `HANDFUL` failures.
-    return finding.count > HANDFUL || listed.has(name) ? { name, finding } : []
-  })
-  if (failing.length === 0) return []
-  const failingRoutes = new Set([...judgeRoutes(evidence)].flatMap(routesOf))
-  return failing
-    .filter(({ finding }) => routesOf(finding).some((route) => !failingRoutes.has(route)))
-    .map(({ name, finding }) => narrowToName(finding, name, evidence))
-}
-
-/** For each name that a route declares: its recent writes at all replicas, in the order of time. */
-function writesByName(evidence: Recorded): { name: string; writes: CountedWrite[] }[] {
-  const { reports, routes } = evidence
-  const declaring = routes.all.filter(({ config }) => config.declare !== undefined)
-  const lists = reports
-    .flatMap(({ replica, records }) =>
-      records.recentNames.map((one) => {
-        const record = records.routes.find(({ route, isPass }) => route === one.route && !isPass)
-        return { ...one, replica, outdatedUntil: record?.outdatedUntil ?? 0 }
-      }),
-    )
-    .filter(({ name, route }) =>
-      declaring.some((one) => one.label === route && declares(one, name)),
-    )
-  if (lists.length === 0) return []
-  // Of the counted writes, only the stale ones have a `scope`. `countedWrites` has already dropped
-  // the expected retries of former owners.
-  const stale = groupsByKey(
-    countedWrites(evidence).flat(),
-    (write) => 'scope' in write && write.scope,
-  )
-  return groupBy(lists, ({ name }) => name).map((ofName) => {
-    const [{ name }] = ofName
-    const own = ofName.flatMap(({ route, replica, outdatedUntil, workedAt, failed }) => {
-      const worked = workedAt.map((at) => ({ result: WORKED, count: 1, since: at, until: at }))
-      return [...worked, ...failed].map((write) => ({ ...write, route, replica, outdatedUntil }))
-    })
-    const ownStale = (stale.get(hashOf(name)) ?? []).filter((write) =>
-      ofName.some(({ route }) => route === write.route),
-    )
-    return { name, writes: inOrder([...own, ...ownStale]) }
-  })
-}
-
-function routesOf(finding: Failing): readonly string[] {
-  return finding.kind === 'writes_refused' ? [finding.route] : finding.routes
-}
-
-function narrowToName(finding: Failing, name: string, evidence: Recorded): Failing {
-  const narrow = (route: string) => route + underName(name)
-  if (finding.kind !== 'writes_refused')
-    return { ...finding, name, routes: finding.routes.map(narrow) }
-  const named = { ...finding, name, route: narrow(finding.route) }
-  // A group of refusals can mix several names. So find the group of this name's last write by its
-  // time.
-  const last = routeRecords(evidence)
-    .flatMap(({ rows }) => rows)
-    .filter(({ reason, until }) => reason === finding.reason && isoTime(until) === finding.until)
-  if (last.length === 0) return named
-  return {
-    ...named,
-    senders: unique(last.map(({ example }) => example.sender)),
-    writers: writersOf(last),
-  }
-}
-
 export function* judgeNames({ reports, routes, now }: Recorded): Iterable<Finding> {
   const records = reports.flatMap(({ records }) => records.names ?? [])
   const conflicts = [
     ...records.flatMap((record) => record.conflicts),
     ...findConflicts(records.flatMap(({ changes }) => changes)),
-  ].filter(([, later]) => now - later.at < NIGHTLY_MS)
+  ].filter(([, later]) => isRecent(later.at, now))
   const newestFirst = conflicts
     .filter((conflict) => canRecur(conflict, routes))
     .sort(([, a], [, b]) => b.at - a.at)

@@ -15,8 +15,8 @@ import {
   latest,
   NAMED_SENDERS,
   routeRecords,
+  sendersOf,
   showExample,
-  writersOf,
   type Recorded,
 } from '../evidence.ts'
 import type { Finding, ReadsRefused, Severity } from '../finding.ts'
@@ -41,7 +41,7 @@ export function* judgeReads(evidence: Recorded): Iterable<Finding> {
       isObserved: handling === 'observed',
       count: streakOf(alike).count,
       until: isoTime(until),
-      writers: writersOf(alike).slice(0, NAMED_SENDERS),
+      writers: sendersOf(alike).writers,
       example: showExample(example),
       names: unique(alike.flatMap((one) => one.example.name ?? [])).slice(0, NAMED_SENDERS),
     }

@@ -25,10 +25,9 @@ import {
   isoTime,
   isRecent,
   lastTimes,
-  NAMED_SENDERS,
   routeRecords,
+  sendersOf,
   showExample,
-  writersOf,
   type Evidence,
 } from '../evidence.ts'
 import type {
@@ -229,8 +228,7 @@ function factsOf(groups: Alike) {
     handling,
     count: sumBy(groups, ({ count }) => count),
     until: isoTime(maxBy(groups, ({ until }) => until).until),
-    senders: unique(named.map((group) => group.example.sender)).slice(0, NAMED_SENDERS),
-    writers: writersOf(named).slice(0, NAMED_SENDERS),
+    ...sendersOf(named),
     example: showExample(example),
   }
 }

@@ -1,7 +1,4 @@
-/**
- * Judges whether the recent writes of a route mostly work. `names.ts` applies the same rule to
- * declared names.
- */
+/** Judges whether the recent writes mostly work: those of each route, replica and declared name. */
 import { groupBy, maxBy, sumBy, unique } from '../../../base/lists.ts'
 import { longestWaitMs } from '../../../config/settle.ts'
 import {
@@ -21,17 +18,10 @@ import {
   currentWrites,
   inOrder,
   laterThan,
+  writesByName,
   type CountedWrite,
 } from '../counted-writes.ts'
-import {
-  isoTime,
-  isRecent,
-  latest,
-  NAMED_SENDERS,
-  routeRecords,
-  writersOf,
-  type Recorded,
-} from '../evidence.ts'
+import { isoTime, isRecent, latest, routeRecords, sendersOf, type Recorded } from '../evidence.ts'
 import type { ApiFailing, Finding, WritesRefused } from '../finding.ts'
 import {
   factsOf,
@@ -68,10 +58,18 @@ interface Trouble {
   readonly isOutdated?: true
 }
 
+type Failing = ApiFailing | WritesRefused
+
 export function judgeRecentWrites(evidence: Recorded): Finding[] {
-  const findings = [...judgeRoutes(evidence)]
-  const isApiBlamed = findings.some(({ kind }) => kind === 'writes_failing')
-  return isApiBlamed ? findings : [...findings, ...judgeRejections(evidence)]
+  const routes = countedWrites(evidence)
+  const troubles = judgeRoutes(routes, evidence)
+  const isApiBlamed = troubles.some(({ reason }) => isOfApi(reason))
+  const failingRoutes = new Set(troubles.flatMap(failingRoutesOf))
+  return [
+    ...troubles.map((trouble) => toFinding(trouble, evidence)),
+    ...(isApiBlamed ? [] : judgeRejections(evidence)),
+    ...judgeNames(writesByName(routes.flat(), evidence), failingRoutes, evidence),
+  ]
 }
 
 /**
@@ -96,48 +94,50 @@ function* judgeRejections(evidence: Recorded): Iterable<Finding> {
   yield { kind: 'writes_failing', severity: 'warning', routes, ...facts }
 }
 
-export function* judgeRoutes(evidence: Recorded): Iterable<ApiFailing | WritesRefused> {
-  const routes = countedWrites(evidence)
+function judgeRoutes(routes: readonly Writes[], evidence: Recorded): Trouble[] {
   const all = inOrder(currentWrites(routes.flat()))
-  // Judge all routes together first, because a failing API may get only a few writes on each route.
+  const troubles = routes.flatMap(
+    (writes) =>
+      judgeRoute(currentWrites(writes), all, evidence) ?? findOutdated(writes, evidence) ?? [],
+  )
+  // A failing API may get only a few writes on each route, so all routes are also judged together.
   const ofApi = findTrouble(
     all.filter((one) => hasWorked(one) || isOfApi(one.result)),
     evidence,
   )
-  const isApiFailing = ofApi?.needsAction === true && routesOf(ofApi.recent).length > 1
-  if (isApiFailing) yield toFinding(withRefusals(ofApi, all), evidence)
-  const reported = new Set(isApiFailing ? ofApi.recent : [])
-  for (const writes of routes) {
-    const trouble =
-      judgeRoute(currentWrites(writes), all, evidence) ?? findOutdated(writes, evidence)
-    if (trouble === undefined) continue
-    const isReported = isOfApi(trouble.reason) && trouble.recent.some((one) => reported.has(one))
-    const unreported = isReported ? findRefusals(trouble.recent, evidence) : trouble
-    if (unreported !== undefined) yield toFinding(unreported, evidence)
-  }
-}
-
-/**
- * Adds the writes that the proxy refused on the same routes in the same period. The finding speaks
- * of "the last N writes" to these routes, so it must count them too.
- */
-function withRefusals(ofApi: Trouble, all: Writes): Trouble {
-  const routes = routesOf(ofApi.recent)
+  const failing = ofApi?.needsAction === true ? routesOf(ofApi.recent) : []
+  if (ofApi === undefined || failing.length < 2) return troubles
+  // The finding speaks of "the last N writes" to these routes, so it must count their refusals too.
   const { since } = streakOf(ofApi.recent)
   const refused = all
-    .filter((one) => !hasWorked(one) && !isOfApi(one.result))
-    .filter(({ route, until }) => routes.includes(route) && until >= since)
-  return { ...ofApi, recent: [...ofApi.recent, ...laterThan(refused, since)] }
+    .filter(({ result }) => result !== WORKED && !isOfApi(result))
+    .filter(({ route, until }) => failing.includes(route) && until >= since)
+  const others = troubles.flatMap((one) => {
+    if (!isOfApi(one.reason) || !failing.includes(one.recent[0]?.route ?? '')) return one
+    const rest = findTrouble(
+      one.recent.filter(({ result }) => !isOfApi(result)),
+      evidence,
+    )
+    return rest?.needsAction === true ? { ...rest, recent: one.recent } : []
+  })
+  return [{ ...ofApi, recent: [...ofApi.recent, ...laterThan(refused, since)] }, ...others]
 }
 
-/**
- * Judges a route's refusals alone, when its failures at the API are already reported. Undefined
- * unless the refusals need action.
- */
-function findRefusals(recent: Writes, evidence: Recorded): Trouble | undefined {
-  const withoutApi = recent.filter(({ result }) => !isOfApi(result))
-  const trouble = findTrouble(withoutApi, evidence)
-  return trouble?.needsAction === true ? { ...trouble, recent } : undefined
+/** Warns of each declared name whose writes fail on a route that works. */
+function* judgeNames(
+  names: ReadonlyMap<string, Writes>,
+  failingRoutes: ReadonlySet<string>,
+  evidence: Recorded,
+): Iterable<Failing> {
+  const listed = new Set(evidence.config.routes.flatMap(({ declare = [] }) => declare))
+  for (const [name, writes] of names) {
+    const trouble = findTrouble(currentWrites(writes), evidence) ?? findOutdated(writes, evidence)
+    if (trouble === undefined || failingRoutesOf(trouble).every((one) => failingRoutes.has(one)))
+      continue
+    const finding = toFinding({ ...trouble, needsAction: false }, evidence, name)
+    // A name from a pattern may be used only once, so that no success follows an ordinary failure.
+    if (finding.count > HANDFUL || listed.has(name)) yield finding
+  }
 }
 
 function judgeRoute(writes: Writes, all: Writes, evidence: Recorded): Trouble | undefined {
@@ -158,7 +158,7 @@ function judgeRoute(writes: Writes, all: Writes, evidence: Recorded): Trouble | 
  * Finds the failures from before a change of the settings. The change may have been the remedy, so
  * they need no action, and one success ends them.
  */
-export function findOutdated(writes: Writes, evidence: Recorded): Trouble | undefined {
+function findOutdated(writes: Writes, evidence: Recorded): Trouble | undefined {
   const trouble = findTrouble(writes.slice(Math.max(0, writes.findLastIndex(hasWorked))), evidence)
   return trouble && { ...trouble, needsAction: false, isOutdated: true }
 }
@@ -174,7 +174,7 @@ function findFailingReplica(writes: Writes, evidence: Recorded): Trouble | undef
     })
 }
 
-export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefined {
+function findTrouble(all: Writes, evidence: Recorded): Trouble | undefined {
   const writes = sinceRecovery(all)
   const current = writes.filter(({ until }) => isRecent(until, evidence.now))
   if (current.every(hasWorked)) return undefined
@@ -186,7 +186,7 @@ export function findTrouble(all: Writes, evidence: Recorded): Trouble | undefine
   const failed = recent.filter((one) => !hasWorked(one))
   if (isHandful(streakOf(failed), workedAt) || 2 * countOf(failed) < countOf(recent))
     return undefined
-  const unbroken = isUnbroken ? withoutEndedOutages(inARow, evidence) : []
+  const unbroken = isUnbroken ? sincePause(inARow) : []
   const classes = groupBy(unbroken, ({ result }) => classOf(result))
   // Report the latest cause, because the remedy for an earlier one may have been applied already.
   const urgent = maxBy(
@@ -205,23 +205,12 @@ function isHandful(
   return count <= HANDFUL && isRecent(workedAt, until)
 }
 
-/**
- * Drops the failures of an outage that are more than 26 hours old, if the API has responded since,
- * on any route.
- */
-function withoutEndedOutages(failed: Writes, evidence: Recorded): Writes {
-  const isOldOutage = ({ result, until }: CountedWrite) =>
-    (OUTAGES.has(result) || result === 'unreachable') && !isRecent(until, evidence.now)
-  if (!failed.some(isOldOutage)) return failed
-  const records = routeRecords(evidence)
-  const errors = records
-    .flatMap(({ recent }) => recent.counted)
-    .filter(({ result }) => Number(result) > 0 && !OUTAGES.has(result))
-  const respondedAt = latest([
-    ...records.map(({ lastSuccessAt }) => lastSuccessAt),
-    ...errors.map(({ until }) => until),
-  ])
-  return failed.filter((one) => !isOldOutage(one) || one.until > respondedAt)
+/** Drops the failures that had expired before the next one came. */
+function sincePause(failed: Writes): Writes {
+  const start = failed.findLastIndex(
+    ({ since }, i) => !isRecent(failed[i - 1]?.until ?? since, since),
+  )
+  return failed.slice(Math.max(0, start))
 }
 
 /**
@@ -298,7 +287,7 @@ function isOfApi(result: string): boolean {
   return Number(result) > 0 || OUTAGES.has(result) || result === 'unreachable'
 }
 
-export function toFinding(trouble: Trouble, evidence: Recorded): ApiFailing | WritesRefused {
+function toFinding(trouble: Trouble, evidence: Recorded, name?: string): Failing {
   const { reason, needsAction } = trouble
   const recent = statedWrites(trouble)
   const failed = recent.filter((one) => !hasWorked(one))
@@ -306,6 +295,7 @@ export function toFinding(trouble: Trouble, evidence: Recorded): ApiFailing | Wr
   const replicas = unique(recent.map(({ replica }) => replica))
   const isOfOneReplica = evidence.reports.length > 1 && replicas.length === 1
   const routes = routesOf(failed)
+  const suffix = name === undefined ? '' : underName(name)
   const facts = {
     severity: needsAction ? 'action' : 'warning',
     count,
@@ -314,20 +304,27 @@ export function toFinding(trouble: Trouble, evidence: Recorded): ApiFailing | Wr
     until: isoTime(until),
     reason,
     reasons: countReasons(failed),
+    ...(name !== undefined && { name }),
     ...(trouble.isOutdated && { isOutdated: true }),
     ...(isOfOneReplica &&
       (replicas[0] === undefined ? { isLocal: true } : { replica: replicas[0] })),
   } as const
-  if (isOfApi(reason)) return { kind: 'writes_failing', routes, ...facts }
+  if (isOfApi(reason))
+    return { kind: 'writes_failing', routes: routes.map((route) => route + suffix), ...facts }
   const [route = NO_ROUTE] = routes
   const groups = routeRecords(evidence)
     .flatMap(({ rows }) => rows)
     .filter((group) => group.route === route && group.handling === 'refused')
     .filter((group) => group.reason === reason && group.until >= since)
     .filter(({ example }) => route !== NO_ROUTE || example.hasToken)
-  const senders = unique(groups.map(({ example }) => example.sender)).slice(0, NAMED_SENDERS)
-  const writers = writersOf(groups).slice(0, NAMED_SENDERS)
-  return { kind: 'writes_refused', route, senders, writers, ...facts }
+  // A group can mix several names. So find the group of this name's last write by its time.
+  const ofName = groups.filter((group) => name !== undefined && group.until === until)
+  return {
+    kind: 'writes_refused',
+    route: route + suffix,
+    ...sendersOf(ofName.length > 0 ? ofName : groups),
+    ...facts,
+  }
 }
 
 /**
@@ -336,9 +333,11 @@ export function toFinding(trouble: Trouble, evidence: Recorded): ApiFailing | Wr
  */
 function statedWrites({ recent, reason }: Trouble): Writes {
   const complete = completePart(recent)
-  const failingRoutes = (writes: Writes) => routesOf(writes.filter((one) => !hasWorked(one))).length
   const hasReason = complete.some(({ result }) => result === reason)
-  return hasReason && failingRoutes(complete) === failingRoutes(recent) ? complete : recent
+  return hasReason &&
+    failingRoutesOf({ recent: complete }).length === failingRoutesOf({ recent }).length
+    ? complete
+    : recent
 }
 
 /** The most frequent comes first. */
@@ -350,6 +349,10 @@ function countReasons(failed: Writes): { reason: string; count: number }[] {
 
 function routesOf(writes: Writes): string[] {
   return unique(writes.map(({ route }) => route))
+}
+
+function failingRoutesOf({ recent }: Pick<Trouble, 'recent'>): string[] {
+  return routesOf(recent.filter((one) => !hasWorked(one)))
 }
 
 function hasWorked({ result }: CountedWrite): boolean {
@@ -419,23 +422,23 @@ function blamesMark({ kind, severity }: Finding): boolean {
   return severity === 'action' && (kind === 'below_floor' || kind === 'mark_too_high')
 }
 
-function describeEnd({ isOutdated }: ApiFailing | WritesRefused): string {
+function describeEnd({ isOutdated }: Failing): string {
   return isOutdated === true
     ? 'This finding ends with the next successful write, or expires.'
     : 'This finding ends after five successful writes in a row, or sooner.'
 }
 
 /** The suffix of the route in a finding about one name. */
-export function underName(name: string): string {
+function underName(name: string): string {
   return ` under the name ${name}`
 }
 
-function nameWrites({ name }: ApiFailing | WritesRefused): string {
+function nameWrites({ name }: Failing): string {
   return name === undefined ? 'Writes' : `The writes of ${readable(name)}`
 }
 
 /** `The last 200 writes to /jobs were stale, most recently 1 s ago.` */
-function describeCounts(finding: ApiFailing | WritesRefused, where: string, now: number): string {
+function describeCounts(finding: Failing, where: string, now: number): string {
   const { count, until, reason, writes = count, reasons, name } = finding
   const which = name === undefined ? where : 'under that name'
   const say = (counts: string) =>
