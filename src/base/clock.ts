@@ -57,9 +57,7 @@ function race<T, R>(
 ): Promise<R> {
   return new Promise((resolve, reject) => {
     const cancel = clock.after(ms, () => resolve(late))
-    work.then((result) => {
-      cancel()
-      resolve(inTime(result))
-    }, reject)
+    void work.then((result) => resolve(inTime(result)), reject)
+    void work.then(cancel, cancel)
   })
 }

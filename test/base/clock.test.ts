@@ -1,7 +1,7 @@
 /** Node 24 prints a warning on standard error if a timer has a negative delay. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { monotonicClock } from '../../src/base/clock.ts'
+import { monotonicClock, resultWithin } from '../../src/base/clock.ts'
 import { background, pause } from '../../src/client/timers.ts'
 import { Deadlines } from '../../src/core/proxy/upstream/deadlines.ts'
 
@@ -20,3 +20,10 @@ for (const [name, start] of Object.entries({
     )
   })
 }
+
+test('work that fails leaves no timer to keep the process alive', async () => {
+  const timers = () => process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length
+  const before = timers()
+  await assert.rejects(resultWithin(monotonicClock, 5_000, Promise.reject(new Error('no')), 0))
+  assert.equal(timers(), before)
+})

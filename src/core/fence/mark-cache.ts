@@ -48,6 +48,8 @@ interface Scopes {
  *
  * Instead of being dropped, up to `maxWarm` clear marks move to a third map, which keeps their
  * scopes warm. So an owner that writes rarely, or to many replicas in turn, needs no commit.
+ *
+ * A library's cache cannot do this job: it would evict the marks of busy scopes.
  */
 export class MarkCache {
   #young = new Map<string, KnownMark>()

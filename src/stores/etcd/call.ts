@@ -1,6 +1,7 @@
 import type { ClientHttp2Stream, IncomingHttpHeaders } from 'node:http2'
 import { unescape } from 'node:querystring'
 import { Code, ConnectError } from '@connectrpc/connect'
+import { monotonicClock, resultWithin } from '../../base/clock.ts'
 
 /** The prefix of a gRPC message: one byte for the compression flag, and four for the length. */
 const PREFIX_BYTES = 5
@@ -10,7 +11,7 @@ const CODES = Object.values(Code).filter((code) => typeof code === 'number')
 /**
  * Makes a unary gRPC call on a new stream, and returns the response message. Transactions use this
  * function, because a call through the library's client costs more CPU than the rest of a small
- * commit.
+ * commit. After a timeout, the caller must close the connection.
  */
 export async function call(
   stream: ClientHttp2Stream,
@@ -19,7 +20,10 @@ export async function call(
 ): Promise<Buffer> {
   const prefix = Buffer.alloc(PREFIX_BYTES)
   prefix.writeUInt32BE(message.length, 1)
-  const { headers, body } = await exchange(stream, Buffer.concat([prefix, message]), timeoutMs)
+  const exchanging = exchange(stream, Buffer.concat([prefix, message]))
+  const response = await resultWithin(monotonicClock, timeoutMs, exchanging, undefined)
+  if (response === undefined) throw new ConnectError('timed out', Code.DeadlineExceeded)
+  const { headers, body } = response
   if (headers['grpc-status'] !== '0') throw errorOf(headers)
   const length = body.length - PREFIX_BYTES
   if (length < 0 || body[0] !== 0 || body.readUInt32BE(1) !== length) {
@@ -28,22 +32,15 @@ export async function call(
   return body.subarray(PREFIX_BYTES)
 }
 
-/** `headers` includes the trailers. After a timeout, the caller must close the connection. */
-function exchange(stream: ClientHttp2Stream, request: Buffer, timeoutMs: number) {
+/** `headers` includes the trailers. */
+function exchange(stream: ClientHttp2Stream, request: Buffer) {
   return new Promise<{ headers: IncomingHttpHeaders; body: Buffer }>((resolve, reject) => {
     const headers: IncomingHttpHeaders = {}
     const chunks: Buffer[] = []
-    const timer = setTimeout(
-      () => reject(new ConnectError('timed out', Code.DeadlineExceeded)),
-      timeoutMs,
-    )
     const onHeaders = (more: IncomingHttpHeaders) => Object.assign(headers, more)
     stream.on('response', onHeaders).on('trailers', onHeaders).on('error', reject)
     stream.on('data', (chunk: Buffer) => chunks.push(chunk))
-    stream.on('close', () => {
-      clearTimeout(timer)
-      resolve({ headers, body: Buffer.concat(chunks) })
-    })
+    stream.on('close', () => resolve({ headers, body: Buffer.concat(chunks) }))
     stream.end(request)
   })
 }
