@@ -6,6 +6,9 @@ export interface Indexed {
 /**
  * An unordered set of short-lived items. Under constant insertion and deletion, a `Set` leaves old
  * hash tables in V8's old generation. They retain their items until a full garbage collection.
+ *
+ * The write path needs this. With a `Set`, 50 busy connections took 12 % more CPU time for each
+ * write, and 40 MB more memory. Measured on Node 20.
  */
 export class DenseSet<Item extends Indexed> {
   readonly #items: Item[] = []

@@ -4,7 +4,6 @@
  */
 import type { Clock } from '../../base/clock.ts'
 import type { Token } from '../../model/token.ts'
-import { YoungMap } from '../../base/young-map.ts'
 import type { LeaseTerms, StoreError } from '../store/store.ts'
 import type { Decision } from './decision.ts'
 import type { Write } from './write.ts'
@@ -54,7 +53,7 @@ export interface Pending {
 
 export class PendingScopes {
   readonly #clock: Clock
-  readonly #scopes = new YoungMap<string, Pending>()
+  readonly #scopes = new Map<string, Pending>()
   /** One timer serves all writes. It is set to the earliest deadline. */
   #timer: { readonly at: number; readonly cancel: () => void } | undefined
 
