@@ -1,8 +1,16 @@
-import { chmodSync, closeSync, openSync, renameSync, rmSync, statSync, statfsSync } from 'node:fs'
+import {
+  chmodSync,
+  closeSync,
+  mkdirSync,
+  openSync,
+  renameSync,
+  rmSync,
+  statSync,
+  statfsSync,
+} from 'node:fs'
 import { join, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf, messageOf } from '../../base/errors.ts'
-import { makeFolderSync } from '../../base/folder.ts'
 import { isPipe } from '../../base/regular-file.ts'
 import { retain } from '../../base/sqlite-objects.ts'
 import {
@@ -160,7 +168,7 @@ export class HistoryFile {
   }
 
   #openFile(): Database.Database {
-    if (this.#mustCreateFolder) makeFolderSync(resolve(this.#limits.folder))
+    if (this.#mustCreateFolder) mkdirSync(resolve(this.#limits.folder), { recursive: true })
     this.#mustCreateFolder = false
     return openFile(this.#path)
   }

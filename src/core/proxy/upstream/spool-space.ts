@@ -1,8 +1,7 @@
 /** The memory and the disk that the buffered bodies of a proxy share. */
 import { randomUUID } from 'node:crypto'
-import { open, statfs, unlink, type FileHandle } from 'node:fs/promises'
-import { join } from 'node:path'
-import { makeFolder } from '../../../base/folder.ts'
+import { mkdir, open, statfs, unlink, type FileHandle } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
 
 /** The disk space that is kept free for the store. At most a quarter of the disk is reserved. */
 export const RESERVED_BYTES = 256 * 1024 ** 2
@@ -34,7 +33,7 @@ export class SpoolSpace {
 
   /** Creates a file without a name, which a crash cannot leave behind. */
   async createFile(): Promise<FileHandle> {
-    await makeFolder(this.#folder)
+    await mkdir(resolve(this.#folder), { recursive: true })
     const path = join(this.#folder, `buffer-${randomUUID()}`)
     const file = await open(path, 'wx+', 0o600)
     try {
@@ -48,7 +47,7 @@ export class SpoolSpace {
 
   /** The free space that buffers may use. */
   async spareBytes(): Promise<number> {
-    await makeFolder(this.#folder)
+    await mkdir(resolve(this.#folder), { recursive: true })
     const { bsize, blocks, bavail } = await statfs(this.#folder)
     // A file system without a size limit reports no blocks.
     if (blocks === 0) return Infinity
