@@ -5,17 +5,14 @@
  *   node .ci/build.js program   only the program, into `dist/`
  *   node .ci/build.js tests     only the tests and all that they import, into `build/`
  *
- * The tests start hundreds of processes and threads, and each would load hundreds of files. So the threads and the
- * largest dependencies are bundled, as they are in `dist/`. All else is compiled file by file, without a type check.
+ * The tests are compiled file by file, without a type check.
  * Source maps are separate files, so that only a process that asks for them reads them.
  */
-import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync, realpathSync, statSync, utimesSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
-import { createRequire } from 'node:module'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { install } from './install.js'
+import { install, npm } from './install.js'
 import { changeTimes, compiledPath, isInProcess, isTest, tierOf } from './files.js'
 
 /** `npm run build` touches this file. */
@@ -47,27 +44,19 @@ const SETTINGS = [
 /** The entry points of the threads, each of which is bundled. */
 const THREADS = ['src/stores/sqlite/worker.ts', 'src/evidence/history/worker.ts']
 
-/** The tests get this in place of fast-check, so that they try the same cases in each run. */
-const SEEDED_FAST_CHECK = `
-import fc from 'fast-check'
-fc.configureGlobal({ seed: Number(process.env.TEST_SEED ?? 1) })
-export * from 'fast-check'
-export default fc`
-
-/** The packages to bundle, each with all the paths in it that the sources or the tests import. */
+/**
+ * The modules that the tests get in place of these packages. fast-check is seeded, so that each run tries the same
+ * cases. The others have hundreds of files, which each test process would load one by one.
+ */
 const PACKAGES = {
-  fastify: ['.'],
-  pino: ['.'],
-  'prom-client': ['.'],
-  yaml: ['.'],
-  zod: ['.', './v4/core'],
+  'fast-check': `import fc from 'fast-check'
+    fc.configureGlobal({ seed: Number(process.env.TEST_SEED ?? 1) })
+    export * from 'fast-check'
+    export default fc`,
+  fastify: "export { default } from 'fastify'",
+  zod: `export * from 'zod'
+    export { $ZodArray, $ZodDiscriminatedUnion, $ZodObject } from 'zod/v4/core'`,
 }
-
-const COMMON = { platform: 'node', target: 'node20.19', logLevel: 'warning' }
-const WITH_SOURCE_MAP = { sourcemap: 'linked', sourcesContent: false }
-
-// Node looks for a package here before it looks in the checkout's `node_modules`.
-const MODULES = 'build/node_modules'
 
 if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
   const [, , target] = process.argv
@@ -81,7 +70,7 @@ if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
 
 /** Ends the process if the installation or the build fails. */
 export async function buildChanges({ program, tests }) {
-  await install({ dev: tests || isProgramStale() })
+  install({ dev: tests || isProgramStale() })
   if (program && isProgramStale()) buildProgram()
   try {
     if (tests) await buildTests()
@@ -102,19 +91,16 @@ function isProgramStale() {
 function buildProgram() {
   console.error('Building the program …')
   const began = new Date()
-  // Standard output stays free for the program's log.
-  const { status, error } = spawnSync('npm', ['run', '--silent', 'build'], { stdio: [0, 2, 2] })
-  if (error !== undefined) console.error(`npm could not be started: ${error.message}`)
-  if (status !== 0) process.exit(status ?? 1)
+  if (!npm(['run', '--silent', 'build'])) process.exit(1)
   // A file that was saved during the build must count as newer.
   utimesSync(PROGRAM_STAMP, began, began)
 }
 
 async function buildTests() {
   const times = changeTimes([...SOURCES, ...SETTINGS])
-  const last = existsSync(STATE) ? JSON.parse(readFileSync(STATE, 'utf8')) : { times: {} }
-  const isChanged = (file) => times[file] !== last.times[file]
-  const files = Object.keys({ ...last.times, ...times })
+  const last = existsSync(STATE) ? JSON.parse(readFileSync(STATE, 'utf8')) : {}
+  const isChanged = (file) => times[file] !== last[file]
+  const files = Object.keys({ ...last, ...times })
   if (!files.some(isChanged)) return
 
   // After a build that fails or is interrupted, the next one begins anew.
@@ -122,19 +108,17 @@ async function buildTests() {
   const isAnew = SETTINGS.some(isChanged)
   if (isAnew) {
     for (const folder of [...SOURCES, 'node_modules']) await remove(`build/${folder}`)
-    await bundleFastCheck()
-    await Promise.all(Object.entries(PACKAGES).map(([name, paths]) => bundlePackage(name, paths)))
+    await Promise.all(Object.keys(PACKAGES).map(bundlePackage))
   }
 
   const modules = files.filter((file) => isModule(file) && (isAnew || isChanged(file)))
   for (const file of modules.map(compiledPath)) await Promise.all([file, `${file}.map`].map(remove))
   await compileModules(modules.filter((file) => file in times))
-
-  const inputs = isAnew ? {} : last.inputs
-  for (const [name, bundle] of Object.entries({ threads: bundleThreads, page: bundlePage })) {
-    if (isAnew || inputs[name].some(isChanged)) inputs[name] = await bundle()
+  if (isAnew || files.some((file) => file.startsWith('src/') && isChanged(file))) {
+    const { bundlePage } = await import('../deploy/release/bundle.js')
+    await Promise.all([build({ entryPoints: THREADS, bundle: true }), bundlePage('build/src/page')])
   }
-  await write(STATE, JSON.stringify({ times, inputs }))
+  await write(STATE, JSON.stringify(times))
 }
 
 function isModule(file) {
@@ -142,14 +126,7 @@ function isModule(file) {
 }
 
 async function compileModules(files) {
-  if (files.length === 0) return
-  const { outputFiles } = await build({
-    ...WITH_SOURCE_MAP,
-    entryPoints: files,
-    outbase: '.',
-    outdir: 'build',
-    write: false,
-  })
+  const { outputFiles } = await build({ entryPoints: files, write: false })
   const guards = new Map(
     files.map((file) => [path.resolve(compiledPath(file)), importGuards(file)]),
   )
@@ -167,59 +144,30 @@ function importGuards(file) {
   return guards.map((guard) => `import "./${support}/${guard}.js";`).join('')
 }
 
-/** Returns the files that it has read. */
-async function bundleThreads() {
-  const { metafile } = await build({
-    ...WITH_SOURCE_MAP,
-    entryPoints: THREADS,
-    outbase: '.',
-    outdir: 'build',
-    bundle: true,
-    format: 'esm',
-    external: ['better-sqlite3'],
-    metafile: true,
-  })
-  return Object.keys(metafile.inputs)
-}
-
-/** The tests' proxies serve the web UI, too. Returns the files that it has read. */
-async function bundlePage() {
-  const release = await import('../deploy/release/bundle.js')
-  await remove('build/src/page')
-  const { metafile } = await release.bundlePage('build/src/page')
-  return [...Object.keys(metafile.inputs), ...Object.keys(changeTimes(['src/page']))]
-}
-
-async function bundleFastCheck() {
-  const folder = `${MODULES}/fast-check`
-  const stdin = { contents: SEEDED_FAST_CHECK, resolveDir: '.' }
-  await build({ stdin, outfile: `${folder}/index.js`, bundle: true, format: 'esm' })
-  await write(`${folder}/package.json`, JSON.stringify({ type: 'module', exports: './index.js' }))
-}
-
-/** Each path gets a small CommonJS file, in which Node finds the names of the exports without reading the bundle. */
-async function bundlePackage(name, paths) {
-  const folder = `${MODULES}/${name}`
-  const imports = paths.map((subpath) => `require('${path.join(name, subpath)}')`)
-  await build({
-    stdin: { contents: `module.exports = [${imports.join()}]`, resolveDir: '.' },
-    outfile: `${folder}/bundle.cjs`,
-    bundle: true,
-  })
-  const modules = createRequire(import.meta.url)(path.resolve(folder, 'bundle.cjs'))
-  for (const [i, module] of modules.entries()) {
-    const names = Object.keys(module).map((key) => `exports['${key}'] = 0`)
-    const text = `const all = require('./bundle.cjs')\nmodule.exports = all[${i}]\nif (false) { ${names.join('; ')} }\n`
-    await write(`${folder}/${i}.cjs`, text)
-  }
-  const exports = Object.fromEntries(paths.map((subpath, i) => [subpath, `./${i}.cjs`]))
-  await write(`${folder}/package.json`, JSON.stringify({ exports }))
+async function bundlePackage(name) {
+  // Node looks for a package here before it looks in the checkout's `node_modules`.
+  const outdir = `build/node_modules/${name}`
+  const stdin = { contents: PACKAGES[name], resolveDir: '.' }
+  const { REQUIRE } = await import('../deploy/release/bundle.js')
+  await build({ stdin, outdir, bundle: true, sourcemap: false, banner: { js: REQUIRE } })
+  const exports = { '.': './stdin.js', './*': './stdin.js' }
+  await write(`${outdir}/package.json`, JSON.stringify({ type: 'module', exports }))
 }
 
 /** esbuild is imported late, because it may not be installed when this script starts. */
 async function build(options) {
   const esbuild = await import('esbuild')
-  return esbuild.build({ ...COMMON, ...options })
+  return esbuild.build({
+    platform: 'node',
+    target: 'node20.19',
+    logLevel: 'warning',
+    sourcemap: 'linked',
+    sourcesContent: false,
+    outbase: '.',
+    outdir: 'build',
+    ...(options.bundle && { format: 'esm', external: ['better-sqlite3'] }),
+    ...options,
+  })
 }
 
 function remove(file) {

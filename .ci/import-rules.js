@@ -1,4 +1,4 @@
-/** ESLint rules for the imports between files in `src/`. Type imports and `import()` count, too. */
+/** ESLint rules for the imports between files in `src/`. Type imports and `import()` count, also in a cycle. */
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import path from 'node:path'
 import ts from 'typescript'

@@ -2,48 +2,42 @@
 import './node-version.cjs'
 import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import path from 'node:path'
-import { runWithProgress } from './progress.js'
 
 /** npm records here what it has installed. */
 const INSTALLED = 'node_modules/.package-lock.json'
-const SQLITE = 'node_modules/better-sqlite3'
 
-const retained = []
+/** It exits before it frees the database, because some versions of Node abort when they free one. */
+const OPEN_SQLITE = "new (require('better-sqlite3'))(':memory:'); process.exit()"
+
+const NEEDS_TOOLS = `Without a prebuilt SQLite for Node.js ${process.version}, npm needs Python 3, make and a C++ compiler.
+On Debian and Ubuntu: sudo apt-get install python3 make g++`
 
 /** Without `dev`, an installation may lack the development dependencies. Ends the process if a step fails. */
-export async function install({ dev }) {
+export function install({ dev }) {
   if (!matchesLockFile(dev)) {
+    console.error('Installing dependencies …')
     // Only SQLite needs its install script.
-    const options = ['--include=dev', '--ignore-scripts', '--no-audit', '--no-fund']
-    await npm('Installing dependencies', ['ci', ...options])
+    if (!npm(['ci', '--include=dev', '--ignore-scripts', '--no-audit', '--no-fund']))
+      process.exit(1)
   }
-  if (!canLoadSqlite()) await installSqlite()
+  // The addon may be compiled for another version of Node, or not at all.
+  if (spawnSync(process.execPath, ['--eval', OPEN_SQLITE]).status === 0) return
+  console.error('Installing SQLite. If it must be compiled, that takes about a minute …')
+  const env = { ...ownHeaders(), ...compilerFlags(), ...process.env }
+  if (npm(['rebuild', 'better-sqlite3', '--ignore-scripts=false'], env)) return
+  console.error(NEEDS_TOOLS)
+  process.exit(1)
 }
 
-/**
- * Takes the two steps of better-sqlite3's install script, and looks for the tools in between. That script would
- * compile C for minutes before it misses a C++ compiler.
- */
-async function installSqlite() {
-  const download = await runWithProgress(
-    'Looking for a prebuilt SQLite',
-    [process.execPath, '--no-deprecation', path.resolve('node_modules/prebuild-install/bin.js')],
-    { cwd: SQLITE },
-  )
-  if (download.ok) return
-  const missing = missingTools()
-  if (missing.length > 0) {
-    fail(`${download.output}
-No prebuilt SQLite could be installed for Node.js ${process.version}, so it must be compiled.
-That needs ${new Intl.ListFormat('en').format(missing)}. Install what is missing, and try again.
-On Debian and Ubuntu: sudo apt-get install python3 make g++`)
-  }
-  await npm('Compiling SQLite, which takes about a minute', ['run', 'build-release'], {
-    cwd: SQLITE,
-    env: { ...ownHeaders(), ...compilerFlags(), ...process.env },
+/** Returns whether npm has succeeded. Standard output stays free for the program's log. */
+export function npm(args, env = process.env) {
+  const { status, error } = spawnSync('npm', ['--loglevel=error', ...args], {
+    stdio: [0, 2, 2],
+    env,
   })
+  if (error !== undefined) console.error(`npm could not be started: ${error.message}`)
+  return status === 0
 }
 
 /**
@@ -55,35 +49,10 @@ function compilerFlags() {
   return hasOwn ? {} : { CFLAGS: '-O1', CXXFLAGS: '-O1' }
 }
 
-/** Tries the commands that node-gyp and its Makefile would run. */
-function missingTools() {
-  const { env } = process
-  const pythons = [env.NODE_GYP_FORCE_PYTHON, env.npm_config_python, env.PYTHON]
-  const tools = {
-    'Python 3': [...pythons.filter(Boolean), 'python3', 'python'],
-    make: [env.npm_config_make ?? env.MAKE ?? 'make'],
-    'a C compiler': [env.CC ?? 'cc'],
-    'a C++ compiler': [env.CXX ?? (process.platform === 'linux' ? 'g++' : 'c++')],
-  }
-  // A variable may hold several words, such as "ccache g++".
-  const works = (command) => spawnSync(`${command} --version`, { shell: true }).status === 0
-  return Object.keys(tools).filter((name) => !tools[name].some(works))
-}
-
 /** Most installations of Node have its headers, but node-gyp would download them. */
 function ownHeaders() {
   const prefix = path.resolve(process.execPath, '../..')
   return existsSync(`${prefix}/include/node/common.gypi`) ? { npm_config_nodedir: prefix } : {}
-}
-
-async function npm(title, args, options) {
-  const { ok, output } = await runWithProgress(title, ['npm', '--loglevel=error', ...args], options)
-  if (!ok) fail(`${output}\nnpm ${args.join(' ')} has failed. The reason is above.`)
-}
-
-function fail(message) {
-  console.error(message)
-  process.exit(1)
 }
 
 function matchesLockFile(dev) {
@@ -105,24 +74,4 @@ function readPackages(file) {
   // This entry is the project itself.
   delete packages['']
   return packages
-}
-
-/** The addon may be compiled for another version of Node, or not at all. */
-function canLoadSqlite() {
-  try {
-    const Database = createRequire(import.meta.url)('better-sqlite3')
-    retain(new Database(':memory:')).close()
-    return true
-  } catch {
-    return false
-  }
-}
-
-/**
- * Keeps a database until the process ends, because some versions of Node abort when they free one.
- * This script runs before the build, so it cannot use `src/base/sqlite-objects.ts`.
- */
-function retain(db) {
-  retained.push(db)
-  return db
 }

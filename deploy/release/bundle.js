@@ -16,7 +16,7 @@ const root = new URL('../../', import.meta.url)
 const dist = new URL('dist/', root)
 
 /** CommonJS packages call `require`, which ES modules lack. */
-const REQUIRE = `import { createRequire as requireFrom } from 'node:module'
+export const REQUIRE = `import { createRequire as requireFrom } from 'node:module'
 const require = requireFrom(import.meta.url)`
 
 /**
@@ -92,7 +92,7 @@ const common = {
   logLevel: 'warning',
 }
 
-// The build of the tests imports this file for `bundlePage`.
+// The build of the tests imports this file, too.
 if (realpathSync(process.argv[1]) === import.meta.filename) await bundleAll()
 
 async function bundleAll() {

@@ -55,7 +55,7 @@ describe('on a Node that aborts when it frees an object of SQLite', { skip }, ()
       import { install } from './.ci/install.js'
       import { allocate } from './build/test/system/store/sqlite/garbage.js'
       for (let round = 0; round < 20; round++) {
-        await install({ dev: false })
+        install({ dev: false })
         await setImmediate()
         allocate()
       }`
