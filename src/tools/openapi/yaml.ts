@@ -18,6 +18,7 @@ import {
   mergeTag,
   seqTag,
 } from 'js-yaml'
+import { repairYaml } from '../../base/yaml-repair.ts'
 import { isMapping } from '../../config/shape.ts'
 import { MAX_DEPTH } from './limits.ts'
 
@@ -82,83 +83,8 @@ export function loadYaml(text: string): { text: string; documents: unknown[] } {
     return { text, documents: loadAll(text, YAML) }
   } catch (error) {
     if (!(error instanceof YAMLException)) throw error
-    const strict = strictYaml(strictKeys(text))
+    const strict = repairYaml(text)
     if (strict === text) throw error
     return { text: strict, documents: loadAll(strict, YAML) }
   }
-}
-
-/**
- * Repairs two kinds of keys that libyaml accepts. An alias that touches its colon gets a space,
- * because libyaml ends an alias there. A `<<` with nothing to merge becomes an ordinary key,
- * because libyaml leaves merging to its caller. This may also add a character to prose, on which no
- * route depends.
- */
-function strictKeys(text: string): string {
-  return text
-    .replace(/(?<=^|[\s{,])(\*[\w-]+):(?=\s)/g, '$1 :')
-    .replace(/(?<=^|[\s{,])<<(?= *: +[^\s*&!#[{])/g, '<<_')
-}
-
-/** A line up to its value: indentation, indicators, a key, and anchors or tags. */
-const LINE_START =
-  /( *)((?:[-?:] +)*)((?:[&!]\S* +){0,2}(?:"[^"\n]*"|'[^'\n]*'|[^\s"'[{#&!|>](?:[^\n#]|(?<=\S)#){0,1024}?) *:(?=\s|$))?[ \t]*(?:[&!]\S*[ \t]*)*/y
-
-/**
- * Adds the indentation, spaces and quotes that YAML 1.2 requires and libyaml does not:
- * - The later lines of `[…]`, `{…}` and quoted text must be indented more than their key.
- * - A comment needs a space before it.
- * - The `-` in `[+, -]` needs quotes.
- */
-function strictYaml(text: string): string {
-  const pieces: string[] = []
-  /** The column of the key or dash that the current value belongs to. */
-  let owner = -1
-  let isInScalar = false
-  for (let at = 0; at < text.length;) {
-    LINE_START.lastIndex = at
-    const [start = '', indent = '', dashes = '', key] = LINE_START.exec(text) ?? []
-    const first = text[at + start.length] ?? '\n'
-    const isBlank = first === '\n' && start.trim() === ''
-    isInScalar &&= isBlank || indent.length > owner
-    let end: number | undefined = at
-    if (!isInScalar) {
-      if (key !== undefined) owner = indent.length + dashes.length
-      else if (dashes !== '') owner = indent.length + dashes.trimEnd().length - 1
-      if ('"\'[{'.includes(first)) end = endOfFlowNode(text, at + start.length)
-      else isInScalar = first !== '\n' && first !== '#' && owner >= 0
-    }
-    // Leave an unclosed node as it is. The parser reports the error.
-    if (end === undefined) return pieces.join('') + text.slice(at)
-    const next = text.indexOf('\n', end) + 1 || text.length
-    const wanted = Math.min(owner, MAX_INDENT) + 1
-    const value = Math.min(at + start.length, end)
-    const node = text
-      .slice(value, end)
-      .replace(FLOW_TOKEN, (token) => (token === '-' ? "'-'" : token.replace(/^#/, ' #')))
-      .replace(/\n */g, (found) => found.padEnd(wanted + 1))
-    const rest = text.slice(end, next)
-    const comment = end > at ? /^()#/ : /^([^#]*: +[|>][-+\d]*)#/
-    pieces.push(text.slice(at, value), node, rest.replace(comment, '$1 #'))
-    at = next
-  }
-  return pieces.join('')
-}
-
-/** Caps the indentation that `strictYaml` adds, which bounds how much the text grows. */
-const MAX_INDENT = 100
-
-const FLOW_TOKEN =
-  /"[^"\\]*(?:\\[^][^"\\]*)*"|'[^']*(?:''[^']*)*'|#.*|[[\]{}]|[^\s[\]{},:"'#](?:[^\n[\]{},:#]+|:(?!\s)|(?<!\s)#)*/g
-
-/** Undefined if the node has no end. */
-function endOfFlowNode(text: string, start: number): number | undefined {
-  FLOW_TOKEN.lastIndex = start
-  let depth = 0
-  for (let token; (token = FLOW_TOKEN.exec(text)?.[0]) !== undefined;) {
-    if (token === '[' || token === '{') depth++
-    if (token === ']' || token === '}') depth--
-    if (depth === 0) return FLOW_TOKEN.lastIndex
-  }
-  return undefined
 }

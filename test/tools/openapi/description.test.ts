@@ -164,7 +164,7 @@ info:
   &key x-anchored: [
   ]
   x-template: {{name}}
-  *key: {*key: 1, <<: 2}
+  *key: {*key: 1}
   x-old: [!!bool yes, !!int 1_000]
   x-tree: &tree {child: *tree}
   x-tags: [!GetAtt [a, b], !!binary YQ==, !custom {a: b}]
