@@ -1,20 +1,25 @@
-/** Reads text as editors and shells save it: UTF-8 or UTF-16, with or without a byte order mark. */
+/** Reads text as editors and shells save it: UTF-8, or UTF-16 with a byte order mark. */
 import { closeSync, openSync, readSync } from 'node:fs'
 
 export type Encoding = 'utf-8' | 'utf-16le' | 'utf-16be'
 
-/** Detects the encoding from the first two bytes, as YAML does (YAML 1.2, section 5.2). */
+/** The encoding that a byte order mark states. Without one, it is UTF-8. */
 export function encodingOf([first, second]: Uint8Array): Encoding {
-  if (second === undefined) return 'utf-8'
-  if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
-  if ((first === 0xfe && second === 0xff) || (first === 0 && second !== 0)) return 'utf-16be'
-  return 'utf-8'
+  if (first === 0xff && second === 0xfe) return 'utf-16le'
+  return first === 0xfe && second === 0xff ? 'utf-16be' : 'utf-8'
 }
 
-/** Removes the byte order mark. Invalid bytes become U+FFFD. */
+/**
+ * Removes the byte order mark. Invalid bytes become U+FFFD, because a comment in another encoding
+ * does no harm. Throws on a NUL, which no text contains.
+ */
 export function decodeText(bytes: Uint8Array): string {
-  return new TextDecoder(encodingOf(bytes)).decode(bytes)
+  const text = new TextDecoder(encodingOf(bytes)).decode(bytes)
+  if (text.includes('\0')) throw new Error(NOT_TEXT)
+  return text
 }
+
+export const NOT_TEXT = 'it is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8'
 
 /** Reads a file or a pipe. Throws as soon as it has read more than `maxBytes`. */
 export function readTextFile(path: string, maxBytes: number): string {

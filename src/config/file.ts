@@ -1,17 +1,13 @@
 /** Reads the configuration file into plain values, and finds their positions for error messages. */
 import { resolve } from 'node:path'
-import { Composer, LineCounter, isMap, isNode, isScalar, visit } from 'yaml'
-import type { Document } from 'yaml'
+import { LineCounter, isMap, isNode, type Document } from 'yaml'
 import { codeOf, messageOf } from '../base/errors.ts'
 import { MAX_FILE_BYTES } from '../base/regular-file.ts'
 import { containsLogin, MASK, readFailure } from '../base/secrets.ts'
 import { readTextFile } from '../base/text-file.ts'
 import type { ConfigError } from './errors.ts'
-import { readPlainYaml } from './plain-yaml.ts'
-import { MAX_ROUTES } from './routes.ts'
 import { plainWhitespace } from './whitespace.ts'
-import { reportableErrors, yamlErrorOf } from './yaml-errors.ts'
-import { resolveAliases, syntaxOf } from './yaml-limits.ts'
+import { documentsOf, syntaxErrorOf, valuesOf } from './yaml.ts'
 
 export interface FileOptions {
   /** The content of the file if the caller has already read it, or the error from that read. */
@@ -26,12 +22,6 @@ export interface SettingsFile {
   readonly settings: unknown
   from(path: readonly PropertyKey[]): string
 }
-
-/**
- * The range of file lengths that use the fast path. A shorter file gains nothing from it, and a
- * longer one could exhaust the memory.
- */
-const FAST_PATH = { from: 8_000, to: 2_000_000 }
 
 const SECOND_DOCUMENT =
   'a second document begins here; remove the line ---, and whatever does not belong in this file'
@@ -49,24 +39,8 @@ export function readSettingsFile(
     const shown = containsLogin(name) ? MASK : name
     return { errors: [errorAt('', `the configuration file ${shown} ${reasonOf(error)}`)] }
   }
-  text = plainWhitespace(text)
-  const isLarge = text.length >= FAST_PATH.from && text.length <= FAST_PATH.to
-  const values = isLarge ? readPlainYaml(text, MAX_ROUTES) : undefined
-  if (values === undefined) return tryParse(name, text, options.lenient === true)
-  // Only error messages need positions.
-  let parsed: ReturnType<typeof tryParse> | undefined
-  return {
-    settings: withoutExtensions(values),
-    from(path) {
-      parsed ??= tryParse(name, text, true)
-      return 'errors' in parsed ? name : parsed.from(path)
-    },
-  }
-}
-
-function tryParse(name: string, text: string, isLenient: boolean): ReturnType<typeof parse> {
   try {
-    return parse(name, text, isLenient)
+    return parse(name, plainWhitespace(text), options.lenient === true)
   } catch (error) {
     return { errors: [errorAt(name, messageOf(error))] }
   }
@@ -85,50 +59,15 @@ function parse(
   const [document, second] = documentsOf(text, lines)
   if (document === undefined) return { settings: undefined, from: () => name }
 
-  // The only warnings are about tags that YAML's core schema does not know.
-  const problems = reportableErrors([...document.errors, ...document.warnings])
-  const errors = problems.map(({ code, message, pos }) => {
-    const error = yamlErrorOf(text, { code, message, ...lines.linePos(pos[0]) })
-    return errorAt(`${name}:${error.line}:${error.col}`, error.explanation)
-  })
-  if (second !== undefined && errors.length === 0) {
-    errors.push(errorAt(at(second.range[0]), SECOND_DOCUMENT))
+  const error =
+    syntaxErrorOf(document) ?? (second && { offset: second.range[0], message: SECOND_DOCUMENT })
+  if (error !== undefined && !isLenient)
+    return { errors: [errorAt(at(error.offset), error.message)] }
+  const values = valuesOf(document, lines)
+  return {
+    settings: isMap(document.contents) ? withoutExtensions(values as object) : values,
+    from: (path) => locate(document, path, at) ?? name,
   }
-  if (errors.length > 0 && !isLenient) return { errors }
-  return { settings: valuesOf(document, lines), from: (path) => locate(document, path, at) ?? name }
-}
-
-/** The documents that have content or errors. A leading or trailing `---` adds none. */
-function* documentsOf(text: string, lines: LineCounter): Generator<Document.Parsed, void> {
-  const composer = new Composer({ merge: true, logLevel: 'error' })
-  for (const document of composer.compose(syntaxOf(text, lines), true, text.length)) {
-    const { contents, errors } = document
-    const isEmpty = contents === null || (isScalar(contents) && contents.value === null)
-    if (!isEmpty || errors.length > 0) yield document
-  }
-}
-
-function valuesOf(document: Document.Parsed, lines: LineCounter): unknown {
-  visit(document, {
-    // A number that would lose digits stays text: the token 1.10 is not 1.1.
-    Scalar(_key, node) {
-      if (typeof node.value === 'number' && String(node.value) !== node.source) {
-        node.value = node.source
-      }
-    },
-  })
-  resolveAliases(document, lines)
-  const values: unknown = document.toJS({ reviver: toPlainValue })
-  return isMap(document.contents) ? withoutExtensions(values as object) : values
-}
-
-/**
- * Converts the Map of `!!omap` and the Set of `!!set`. Otherwise the schema would accept them as
- * empty mappings.
- */
-function toPlainValue(_key: unknown, value: unknown): unknown {
-  if (value instanceof Map) return Object.fromEntries(value)
-  return value instanceof Set ? [...value] : value
 }
 
 /**

@@ -2,9 +2,10 @@
  * Request parsing for the lease API and the admin API. Both tell the client about input that they
  * refuse or ignore.
  */
+import { isUtf8 } from 'node:buffer'
 import type { FastifyInstance, FastifyRequest, FastifySchemaValidationError } from 'fastify'
 import type { Log } from '../base/log.ts'
-import { encodingOf } from '../base/text-file.ts'
+import { decodeText } from '../base/text-file.ts'
 import { dropUnknownKeys, noteIgnored, reportIgnored } from './ignored-input.ts'
 
 /** The JSON Schema of a body or a query. Unknown keys are errors. */
@@ -56,32 +57,18 @@ function parseBody(request: FastifyRequest, bytes: Buffer): unknown {
   if (!/^application\/json\s*(;|$)/i.test(contentType)) {
     return invalid(SEND_JSON, 415)
   }
-  const exact = decode(bytes, encodingOf(bytes)) ?? decode(bytes, charsetOf(contentType))
-  const text = exact ?? bytes.toString()
   try {
+    const text = decodeText(bytes)
     const value = JSON.parse(text) as { scope?: unknown } | null
     // Replacement characters do no harm in a holder's name, but could give two scopes the same
     // name.
-    if (exact === undefined && typeof value?.scope === 'string' && value.scope.includes('\uFFFD'))
+    if (typeof value?.scope === 'string' && value.scope.includes('\uFFFD') && !isUtf8(bytes))
       return invalid('scope is not valid UTF-8')
     const key = repeatedKey(text)
     if (key !== undefined) noteIgnored(request, key)
     return value
   } catch {
     return invalid('The body is not JSON')
-  }
-}
-
-function charsetOf(contentType: string): string {
-  return /;\s*charset="?([\w-]+)/i.exec(contentType)?.[1] ?? 'utf-8'
-}
-
-/** Undefined for invalid bytes. */
-function decode(bytes: Buffer, encoding: string): string | undefined {
-  try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes)
-  } catch {
-    return undefined
   }
 }
 

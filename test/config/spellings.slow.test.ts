@@ -29,7 +29,7 @@ function configOf(content: string | Buffer, others?: Partial<Sources>) {
   return loaded.config
 }
 
-function errorsOf(content: string, others?: Partial<Sources>) {
+function errorsOf(content: string | Buffer, others?: Partial<Sources>) {
   const loaded = load(content, others)
   assert.ok(!loaded.ok, 'no error was found')
   return loaded.errors.map(formatConfigError).join('\n')
@@ -40,7 +40,10 @@ describe('a file reads like a clean one', () => {
   const saved = {
     'as PowerShell writes it': utf16(`\ufeff${PLAIN.replaceAll('\n', '\r\n')}`),
     'in big-endian UTF-16': utf16(`\ufeff${PLAIN}`).swap16(),
-    'in UTF-16 without a byte order mark': utf16(PLAIN),
+    'with a comment in Latin-1': Buffer.concat([
+      Buffer.from('# für\n', 'latin1'),
+      Buffer.from(PLAIN),
+    ]),
     'in UTF-8 with a byte order mark': `\ufeff${PLAIN}`,
     'with CR line ends': PLAIN.replaceAll('\n', '\r'),
     'with no-break spaces': PLAIN.replaceAll(' ', '\u00a0'),
@@ -164,6 +167,18 @@ test('a number without a unit gets the form that works', () => {
   assert.match(errorsOf(`${PLAIN}history: { keep: 7, maxSize: 64 }`), /as in 7d.*as in 64MB/s)
 })
 
+test('UTF-16 without a byte order mark is refused, and the cause is named', () => {
+  assert.match(errorsOf(Buffer.from(PLAIN, 'utf16le')), /byte order mark; save it as UTF-8/)
+})
+
+test('thousands of routes may merge one anchor', () => {
+  const routes = Array.from({ length: 2000 }, (_, i) => `  - { <<: *slow, path: /a${i} }\n`)
+  const { routes: read } = configOf(
+    `${UPSTREAM}x-a: &slow { mode: observe }\nroutes:\n${routes.join('')}`,
+  )
+  assert.equal(read.filter(({ mode }) => mode === 'observe').length, 2000)
+})
+
 test('a file past a limit is refused, and the limit is named', () => {
   assert.match(errorsOf('#'.repeat(4_000_001)), /limit of 4 MB/)
   assert.match(errorsOf('', { file: '/dev/zero' }), /limit of 4 MB/)
@@ -172,9 +187,9 @@ test('a file past a limit is refused, and the limit is named', () => {
   assert.match(errorsOf(`- [${'1,'.repeat(1000)}]\n`.repeat(1000)), /YAML tokens/)
   assert.match(errorsOf(`${UPSTREAM}routes: ${'/a'.repeat(1001)}`), /at most 1000 segments/)
   assert.match(errorsOf(']'.repeat(3_000_000)), /:1:1\)/)
-  assert.match(errorsOf('log: &a { <<: *a }'), /alias in line 1 must come after/)
+  assert.match(errorsOf('log: &a { <<: *a }'), /aliases expand to more than/)
   const wide = `x-a: &a [${'1,'.repeat(2000)}]\nx-b: [${'*a,'.repeat(2000)}]`
-  assert.match(errorsOf(wide), /alias in line 2 exceeds the limit of 1000000 values/)
+  assert.match(errorsOf(wide), /aliases expand to more than the limit of 1000000 values/)
   const merges = Array.from(
     { length: 60 },
     (_, i) => `x-${i + 1}: &a${i + 1} { <<: [*a${i}, *a${i}] }`,

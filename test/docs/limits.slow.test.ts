@@ -16,7 +16,7 @@ import { totalFileBytes } from '../../src/config/buffer.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { MAX_SEGMENTS } from '../../src/config/pattern.ts'
 import { MAX_ROUTES } from '../../src/config/routes.ts'
-import * as yaml from '../../src/config/yaml-limits.ts'
+import * as yaml from '../../src/config/yaml.ts'
 import { MAX_NAME } from '../../src/http/client.ts'
 import { MAX_HEADERS } from '../../src/http/framing.ts'
 import { MAX_PATH } from '../../src/http/net/sockets.ts'
@@ -115,7 +115,7 @@ test('every number in the table of limits is that of the code', () => {
     "A certificate's identity": [MAX_NAME],
     'History retention': [highest((n) => loads({ history: { keep: `${n}d` } }))],
     'Configuration, certificate or key file': [MAX_FILE_BYTES],
-    'Routes, or items of another list': [MAX_ROUTES],
+    Routes: [MAX_ROUTES],
     'Segments of a pattern': [MAX_SEGMENTS],
     'Configuration syntax': [yaml.MAX_TOKENS, yaml.MAX_DEPTH, yaml.MAX_KEYS],
     'Timeouts and TTLs': [MAX_DURATION_MS],

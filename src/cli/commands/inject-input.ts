@@ -4,7 +4,7 @@ import { createReadStream, existsSync } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { codeOf, messageOf } from '../../base/errors.ts'
-import { encodingOf } from '../../base/text-file.ts'
+import { encodingOf, NOT_TEXT } from '../../base/text-file.ts'
 import { MAX_INPUT_BYTES } from '../../tools/kubernetes/text/limits.ts'
 import type { Input } from '../../tools/kubernetes/text/objects.ts'
 
@@ -64,9 +64,8 @@ async function readInto(buffer: Buffer, stream: AsyncIterable<Buffer>): Promise<
  */
 function toUtf8(bytes: Buffer): Buffer {
   const encoding = encodingOf(bytes)
-  if (encoding === 'utf-8' ? !isUtf8(bytes) : bytes.length % 2 === 1) {
-    throw new Error('it is neither UTF-8 nor UTF-16; save it as UTF-8')
-  }
+  if (encoding === 'utf-8' ? !isUtf8(bytes) || bytes.includes(0) : bytes.length % 2 === 1)
+    throw new Error(NOT_TEXT)
   if (encoding === 'utf-16be') bytes.swap16()
   const text = encoding === 'utf-8' ? bytes : transcode(bytes, 'utf16le', 'utf8')
   // YAML also allows lines that end with a carriage return alone.

@@ -33,15 +33,13 @@ function json(value: object) {
   return { body, headers: { 'Content-Type': 'application/json', 'Content-Length': body.length } }
 }
 
-test('a body is read in the encodings that shells and libraries send', async (t) => {
+test('a body is read as UTF-8, or as its byte order mark states', async (t) => {
   const { port } = await start(t)
   const text = JSON.stringify({ scope: '/jobs/é', ttl: '1m30s', wait: 0, holder: null })
   const bodies = [
     ['', Buffer.from(`\uFEFF${text}\r\n`)],
     ['', Buffer.from(`\uFEFF${text}`, 'utf16le')],
     ['; charset=utf-16', Buffer.from(`\uFEFF${text}`, 'utf16le').swap16()],
-    ['', Buffer.from(text, 'utf16le')],
-    ['; charset="ISO-8859-1"', Buffer.from(text, 'latin1')],
   ] as const
   for (const [charset, body] of bodies) {
     const response = await acquire(port, '', {
@@ -55,6 +53,12 @@ test('a body is read in the encodings that shells and libraries send', async (t)
     await release(port, grant.lease)
   }
   assert.match(detailOf(await acquire(port, '', { body: Buffer.from(text, 'latin1') })), /UTF-8/)
+  assert.match(
+    detailOf(await acquire(port, '', { body: Buffer.from(text, 'utf16le') })),
+    /not JSON/,
+  )
+  const body = Buffer.from(JSON.stringify({ scope, holder: 'büro' }), 'latin1')
+  assert.equal((await acquire(port, '', { body })).status, 201)
 })
 
 test('a duration without a unit gets the forms that work', async (t) => {
