@@ -585,6 +585,7 @@ paths:
                 - left_out
                 - settle_too_short
                 - write_passed
+                - barrier_wait
             uniqueItems: true
         - name: text
           in: query
@@ -1005,6 +1006,7 @@ components:
         - left_out
         - settle_too_short
         - write_passed
+        - barrier_wait
     Grant:
       description: A lease, as only its holder sees it.
       type: object
@@ -1279,6 +1281,9 @@ components:
           description: When the last event happened.
         count:
           type: number
+        durationMs:
+          type: number
+          description: How long before `until` these writes were in flight, or these requests waited, without a pause of `BRIEF_MS`. Absent for brief writes that no takeover has met.
         route:
           type: string
         scope:
@@ -1410,6 +1415,9 @@ components:
           description: When the last event happened.
         count:
           type: number
+        durationMs:
+          type: number
+          description: How long before `until` these writes were in flight, or these requests waited, without a pause of `BRIEF_MS`. Absent for brief writes that no takeover has met.
         route:
           type: string
         scope:
@@ -2325,6 +2333,9 @@ components:
             status:
               type: number
           description: Present until a write that would have passed gets a status below 400. `count` such writes got a higher status, and `status` is the lowest of those.
+        hasOpenWrite:
+          type: boolean
+          description: Set if some write has not ended.
     NothingFencedYet:
       description: No write has passed the fence and succeeded under the current routes and upstream.
       type: object
@@ -2342,7 +2353,10 @@ components:
           type: string
         writes:
           type: number
-          description: All writes since then.
+          description: All writes that have ended since then.
+        hasOpenWrite:
+          type: boolean
+          description: Set if some write has not ended.
     Finding:
       description: A conclusion, with the facts that it rests on. Later versions may add kinds.
       anyOf:

@@ -32,6 +32,8 @@ export interface WriteInfo {
   readonly isBelowFloor?: boolean
   /** The write is only observed, and was still open when a newer owner's write began. */
   readonly isOverlapped?: boolean
+  /** When a fenced write's exchange began, by `performance.now()`. `Infinity` if it has not. */
+  readonly sentAt?: number
   /** Describes the write's sender on demand. */
   readonly sender?: (() => Sender) | undefined
   /** For a request with several scopes: one write for each scope. */

@@ -1,5 +1,5 @@
 import type { ComponentChild } from 'preact'
-import type { Dot, Lane, Span } from '../explain/scope/lanes.ts'
+import type { Dot, Lane, Sign, Span } from '../explain/scope/lanes.ts'
 import type { Range } from './range.ts'
 
 type Kind = Span['is'] | Dot['is'] | 'hope'
@@ -11,19 +11,23 @@ export const LABELS: Readonly<Record<Kind, string>> = {
   quiet: 'not heard from',
   over: 'no longer owner',
   refused: 'stale write refused',
+  passed: 'stale write let through',
+  overlapped: 'overlapped a newer write',
   unknown: 'outcome unknown',
   open: 'write in flight',
   waits: 'waiting',
   hope: 'continues by then',
 }
 
-const SYMBOLS = {
+const SYMBOLS: Readonly<Record<Sign, string>> = {
   refused: 'M-3.7-3.7 3.7 3.7M3.7-3.7-3.7 3.7',
+  passed: 'M-4.5 0h9M1-3.5 4.5 0 1 3.5',
+  overlapped: 'M-4.5-2.5h6M-1.5 2.5h6',
   unknown: 'M-3-2.2a3 3 0 1 1 4.4 2.6Q0 1.2 0 2.4M0 5.4v.1',
 }
 
 /** A dot that has a symbol. */
-export function Badge({ is, x, y }: { is: keyof typeof SYMBOLS; x: number; y: number }) {
+export function Badge({ is, x, y }: { is: Sign; x: number; y: number }) {
   return (
     <g class={is} transform={`translate(${x} ${y})`}>
       <circle r="10" />
@@ -32,8 +36,12 @@ export function Badge({ is, x, y }: { is: keyof typeof SYMBOLS; x: number; y: nu
   )
 }
 
+function isSign(kind: Kind): kind is Sign {
+  return kind in SYMBOLS
+}
+
 function pictureOf(kind: Kind): ComponentChild {
-  if (kind === 'refused' || kind === 'unknown') return <Badge is={kind} x={14} y={7} />
+  if (isSign(kind)) return <Badge is={kind} x={14} y={7} />
   if (kind === 'hope')
     return [<path class="hope" d="M1 7h12" />, <circle class="hope" cx="18" cy="7" r="5" />]
   if (kind === 'write') return [pictureOf('owns'), <path class="write" d="M8 3v8M16 3v8" />]
@@ -58,9 +66,10 @@ export function Key({ lanes, range }: { readonly lanes: readonly Lane[]; readonl
   )
 }
 
-function kindsIn({ spans, dots, unblockedBy }: Lane, { from, to }: Range): Kind[] {
+function kindsIn({ spans, ended, dots, unblockedBy }: Lane, { from, to }: Range): Kind[] {
+  const periods = [...spans, ...ended]
   return [
-    ...spans.filter((span) => span.to >= from && span.from <= to).map(({ is }) => is),
+    ...periods.filter((span) => span.to >= from && span.from <= to).map(({ is }) => is),
     ...dots.filter(({ at }) => at >= from && at <= to).map(({ is }) => is),
     ...(unblockedBy === undefined ? [] : ['hope' as const]),
   ]

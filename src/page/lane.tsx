@@ -1,6 +1,6 @@
-import { groupBy, sumBy } from '../base/lists.ts'
-import type { Dot, Lane, Span } from '../explain/scope/lanes.ts'
-import { countOf, duration } from '../explain/words.ts'
+import { groupBy } from '../base/lists.ts'
+import { SIGNS, type Dot, type Lane, type Span } from '../explain/scope/lanes.ts'
+import { duration } from '../explain/words.ts'
 import type { View } from './glide.ts'
 import { Badge, LABELS } from './key.tsx'
 import { dayAndTime } from './time.ts'
@@ -46,16 +46,12 @@ export function LaneRow({ lane, scale, now, isFirst }: RowProps) {
   )
 }
 
-/**
- * Describes the lane's last state. If that state delays nobody, shows the number of refused writes
- * instead, if there are any.
- */
-function Note({ lane: { spans, dots }, now }: { lane: Lane; now: number }) {
+/** Describes the lane's last state. Its stale writes replace a state that delays nobody. */
+function Note({ lane: { spans, stale }, now }: { lane: Lane; now: number }) {
   const last = spans.at(-1)
   const state = last && last.is !== 'owns' && `${LABELS[last.is]} for ${duration(now - last.from)}`
   if (last?.is === 'open' || last?.is === 'waits') return <p class="wait">{state}</p>
-  const refused = sumBy(dots, ({ is, count }) => (is === 'refused' ? count : 0))
-  if (refused > 0) return <p class="refused">{countOf(refused, 'stale write')} refused</p>
+  if (stale !== undefined) return <p class="refused">{stale}</p>
   return state ? <p>{state}</p> : null
 }
 
@@ -63,21 +59,22 @@ function Note({ lane: { spans, dots }, now }: { lane: Lane; now: number }) {
 const WRITES_PX = 7
 const SIGNS_PX = 22
 
-function Bar({ lane: { spans, dots, unblockedBy }, scale }: { lane: Lane; scale: Scale }) {
+function Bar({ lane: { spans, ended, dots, unblockedBy }, scale }: { lane: Lane; scale: Scale }) {
   const { from, to, now, width, x } = scale
   const end = Math.min(now, to)
   const shown = dots.filter(({ at }) => at >= from && at <= end)
+  const periods = [...spans, ...ended]
   const over = spans.find(({ is }) => is === 'over')
   const late = shown.find(({ is, at }) => is === 'refused' && over !== undefined && at > over.from)
   return (
     <svg class="bar" aria-hidden="true">
-      {spans
+      {periods
         .filter((span) => span.to >= from && span.from <= end)
-        .map((span) => (
-          <Part key={span.is} span={span} scale={scale} />
+        .map((span, i) => (
+          <Part key={i} span={span} scale={scale} />
         ))}
-      {spans.some((span) => span.from < from && span.to > from) && <Cut x={3} />}
-      {spans.some((span) => span.to > to && span.from < to) && <Cut x={width - 8} />}
+      {periods.some((span) => span.from < from && span.to > from) && <Cut x={3} />}
+      {periods.some((span) => span.to > to && span.from < to) && <Cut x={width - 8} />}
       {over !== undefined && late !== undefined && (
         <path class="silent" d={`M${Math.max(0, x(over.from))} ${MIDDLE}H${x(late.at)}`} />
       )}
@@ -86,7 +83,7 @@ function Bar({ lane: { spans, dots, unblockedBy }, scale }: { lane: Lane; scale:
         const kind = over !== undefined && at > over.from ? 'write unowned' : 'write'
         return <path key={at} class={kind} d={`M${x(at)} ${MIDDLE - half}v${2 * half}`} />
       })}
-      {(['refused', 'unknown'] as const).map((is) =>
+      {SIGNS.map((is) =>
         sparse(shown, is, x, SIGNS_PX).map(({ at }) => (
           <Badge key={at} is={is} x={x(at)} y={MIDDLE} />
         )),
@@ -109,15 +106,12 @@ function Part({ span: { is, from, to }, scale }: { span: Span; scale: Scale }) {
   const right = Math.min(x(Math.min(to, now)) + (is === 'owns' ? 3 : 0), x(now), scale.width)
   // Outlines are drawn on both sides of an edge.
   const edge = is === 'quiet' || is === 'waits' ? 1 : 0
+  const width = Math.max(2, right - left - 2 * edge)
   return (
-    <rect
-      class={is}
-      x={left + edge}
-      y={edge}
-      width={Math.max(2, right - left - 2 * edge)}
-      height={BAR - 2 * edge}
-      rx="2"
-    />
+    <>
+      {is === 'waits' && <rect class="blank" x={left} width={width + 2 * edge} height={BAR} />}
+      <rect class={is} x={left + edge} y={edge} width={width} height={BAR - 2 * edge} rx="2" />
+    </>
   )
 }
 
@@ -145,10 +139,13 @@ function sparse(
 }
 
 /** Describes a lane for screen readers. */
-function describeLane({ spans, dots, unblockedBy }: Lane, now: number): string {
+function describeLane({ spans, ended, dots, unblockedBy }: Lane, now: number): string {
   const firstDots = groupBy(dots, ({ is }) => is).map(([first]) => first)
   return [
     ...spans.map(({ is, from }) => `${LABELS[is]} since ${dayAndTime(from, now)}`),
+    ...ended.map(
+      ({ is, from, to }) => `${LABELS[is]} from ${dayAndTime(from, now)} to ${dayAndTime(to, now)}`,
+    ),
     ...firstDots.map(({ is, at }) => `${LABELS[is]}, first at ${dayAndTime(at, now)}`),
     ...(unblockedBy === undefined ? [] : [`continues by ${dayAndTime(unblockedBy, now)}`]),
   ].join('; ')

@@ -1,5 +1,6 @@
 /** Chooses the time range and the lanes of a timeline. */
-import type { Dot, Lane, Span } from '../explain/scope/lanes.ts'
+import { maxBy } from '../base/lists.ts'
+import { SIGNS, type Dot, type Lane, type Span } from '../explain/scope/lanes.ts'
 
 export interface Range {
   readonly from: number
@@ -36,9 +37,10 @@ export function layOut(lanes: readonly Lane[], now: number, width: number): Layo
   const owners = lanes.filter(({ token }) => token !== undefined)
   const asking = lanes.filter(({ token }) => token === undefined)
   const firstAsking = asking.slice(0, MOST_ASKING)
+  const lastOwners = owners.slice(-MOST_OWNERS)
   const near = lanes.filter(
     (lane) =>
-      owners.indexOf(lane) >= owners.length - MOST_OWNERS ||
+      lastOwners.includes(lane) ||
       firstAsking.includes(lane) ||
       lane.spans.some(({ is }) => is === 'open'),
   )
@@ -53,9 +55,10 @@ export function layOut(lanes: readonly Lane[], now: number, width: number): Layo
 }
 
 /** Whether all of the lane's activity precedes the range. */
-function isBefore({ spans, dots }: Lane, { from }: Range): boolean {
+function isBefore({ spans, ended, dots }: Lane, { from }: Range): boolean {
   return (
-    dots.every(({ at }) => at < from) && spans.every(({ is, to }) => is === 'over' || to < from)
+    dots.every(({ at }) => at < from) &&
+    [...spans, ...ended].every(({ is, to }) => is === 'over' || to < from)
   )
 }
 
@@ -97,17 +100,14 @@ function rangeOf(lanes: readonly Lane[], now: number, width: number): Range {
 }
 
 /**
- * The times that a timeline should separate. Of the refusals and of the unknown outcomes, only the
- * first and the last count.
+ * The times that a timeline should separate. Of each kind of sign, only the first and the last count.
+ * Of the ended writes and waits, only the longest counts.
  */
-function eventsOf({ tookOver, spans, dots }: Lane): number[] {
-  const refused = timesOf(dots, 'refused')
-  const unknown = timesOf(dots, 'unknown')
-  return [
-    ...(tookOver === undefined ? [] : [tookOver]),
-    ...spans.filter(isOpen).map(({ from }) => from),
-    ...[refused[0], refused.at(-1), unknown[0], unknown.at(-1)].filter((at) => at !== undefined),
-  ]
+function eventsOf({ tookOver, spans, ended, dots }: Lane): number[] {
+  const signs = SIGNS.map((is) => timesOf(dots, is)).flatMap((times) => [times[0], times.at(-1)])
+  const longest = maxBy(ended, ({ from, to }) => to - from)
+  const open = spans.filter(isOpen).map(({ from }) => from)
+  return [tookOver, ...open, longest?.from, longest?.to, ...signs].filter((at) => at !== undefined)
 }
 
 function isOpen({ is }: Span): boolean {

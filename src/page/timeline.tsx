@@ -64,7 +64,11 @@ function Plot({ lanes, now, width }: TimelineProps & { readonly width: number })
         </ol>
         <Axis ticks={ticks} scale={scale} />
       </div>
-      {moreAsking > 0 && <p class="left-out">{moreAsking} more ask for it.</p>}
+      {moreAsking > 0 && (
+        <p class="left-out">
+          {moreAsking} more {moreAsking === 1 ? 'asks' : 'ask'} for it.
+        </p>
+      )}
       <Key lanes={layout.lanes} range={range} />
     </>
   )

@@ -66,7 +66,10 @@ test('one stale write does not hide thirty without a token', async (t) => {
   for (let i = 0; i < 30; i++) await request(proxy.port, WITHOUT_TOKEN)
   for (const token of ['x', 1]) await write(proxy.port, token)
   const { output } = await runCommand(proxy, 'show /jobs/17')
-  assert.match(output, /stale_write [^]*write_refused .* malformed\n.*write_refused ×30 .* missing/)
+  assert.match(
+    output,
+    /stale_write [^]*write_refused .* malformed token\n.*write_refused ×30 .* no token/,
+  )
   assert.match(output, /- If 127\.0\.0\.1 still sends no token/)
   assert.match(output, /- If 127\.0\.0\.1 still sends a malformed token, .* unchanged/)
   assert.doesNotMatch(output, /Nothing\./)
@@ -114,7 +117,11 @@ test('show lists all that an observed route has let through', async (t) => {
   await request(proxy.port, WITHOUT_TOKEN)
   await write(proxy.port, 1)
   const { output } = await runCommand(proxy, 'show /jobs/17')
-  for (const result of [/observed, would be refused/, /overlapped/, /missing, would be refused/])
+  for (const result of [
+    /let through, would be refused/,
+    /overlapped/,
+    /no token, would be refused/,
+  ])
     assert.match(output, result)
   assert.doesNotMatch(output, /(was|were|is) refused|Nothing\./)
 })

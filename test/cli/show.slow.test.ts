@@ -81,7 +81,7 @@ test('a response that had begun is not denied', async (t) => {
   client.socket.destroy()
   await until(() => proxy.events('outcome_unknown').length === 1)
   const { output } = await runCommand(proxy, `show ${scope}`)
-  assert.match(output, /outcome_unknown .* timeout/)
+  assert.match(output, /outcome_unknown .* the API timed out/)
   assert.doesNotMatch(output, /no response|not respond|unanswered/)
 })
 

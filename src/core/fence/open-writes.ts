@@ -37,6 +37,10 @@ export class OpenWrites {
     this.#open.add(write)
   }
 
+  get count(): number {
+    return this.#open.all.length
+  }
+
   /** Removes a write that has ended. The write may still take effect for `settleMs`. */
   end(write: OpenWrite, settleMs: number): void {
     this.#open.delete(write)

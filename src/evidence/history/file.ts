@@ -19,7 +19,7 @@ import {
   type HistoryQuery,
   type HistoryTrouble,
 } from './history.ts'
-import { NEW_TABLE, Table, type RowUpdate, type NewRow } from './table.ts'
+import { NEW_TABLE, Table, upgradeTable, type RowUpdate, type NewRow } from './table.ts'
 
 /**
  * Opens the history file, limits its size, and recovers from errors. All calls block, and run in
@@ -293,7 +293,10 @@ function setUp(db: Database.Database): void {
     db.pragma('cache_size = -1024')
     db.pragma('wal_autocheckpoint = 256')
     db.pragma('journal_size_limit = 1048576')
-    if (tables > 0) return
+    if (tables > 0) {
+      upgradeTable(db)
+      return
+    }
     db.transaction(() => {
       db.exec(NEW_TABLE)
       db.pragma(`application_id = ${APPLICATION_ID}`)

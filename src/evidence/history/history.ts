@@ -54,8 +54,8 @@ export class EndedHistoryError extends HistoryError {}
 export class SlowHistoryError extends HistoryError {}
 
 /**
- * The event types, named as in the log. `write` and `write_passed` are not logged. Do not rename a
- * type: the names are stored, and replicas query each other's entries by them.
+ * The event types, named as in the log. `write`, `write_passed` and `barrier_wait` are not logged.
+ * Do not rename a type: the names are stored, and replicas query each other's entries by them.
  */
 export const HISTORY_EVENTS = [
   'started',
@@ -98,9 +98,14 @@ export const HISTORY_EVENTS = [
   'settle_too_short',
   /** A write was forwarded although it has no route or no usable token. `result` is the reason. */
   'write_passed',
+  /** A request waited for older writes for at least `BRIEF_MS`, whatever became of it. */
+  'barrier_wait',
 ] as const
 
 export type HistoryEvent = (typeof HISTORY_EVENTS)[number]
+
+/** Shorter writes and waits are ordinary, so their duration is neither recorded nor drawn. */
+export const BRIEF_MS = 1_000
 
 export interface NewEvent {
   readonly event: HistoryEvent
@@ -116,6 +121,8 @@ export interface NewEvent {
   readonly result?: string | undefined
   /** For a manual change, the operator's system user. */
   readonly by?: string | undefined
+  /** How long the write or the wait took that has just ended, in whole milliseconds. */
+  readonly durationMs?: number | undefined
 }
 
 /** An entry as queries return it. All values are JSON. */
@@ -126,6 +133,11 @@ export interface HistoryEntry {
   /** When the last event happened. */
   readonly until: string
   readonly count: number
+  /**
+   * How long before `until` these writes were in flight, or these requests waited, without a pause
+   * of `BRIEF_MS`. Absent for brief writes that no takeover has met.
+   */
+  readonly durationMs?: number
   readonly route?: string
   readonly scope?: string
   readonly token?: string

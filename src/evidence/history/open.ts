@@ -243,7 +243,7 @@ function changesOf(batch: readonly Entry[]): Requests['write'] {
   const changed: RowUpdate[] = []
   for (const entry of batch) {
     const { id, at, event, route, scope, token, holder, result, by } = entry
-    const state: State = [entry.until, entry.count, entry.mark, entry.sender]
+    const state: State = [entry.until, entry.count, entry.mark, entry.sender, entry.durationMs]
     if (id !== undefined) changed.push([id, state])
     else fresh.push([at, event, route, scope, token, holder, result, by, state])
   }

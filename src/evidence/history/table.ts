@@ -26,14 +26,25 @@ export const NEW_TABLE = `
     client TEXT,
     traceId TEXT,
     method TEXT,
-    path TEXT
+    path TEXT,
+    durationMs INTEGER
   ) STRICT;
   CREATE INDEX IF NOT EXISTS entries_by_event ON entries (event);
   CREATE INDEX IF NOT EXISTS entries_by_scope ON entries (scope) WHERE scope IS NOT NULL;
 `
 
+/** Adds the column that 1.0.4 lacks. That release names its columns, so it can still use the file. */
+export function upgradeTable(db: Database): void {
+  const column = db.prepare("SELECT 1 FROM pragma_table_info('entries') WHERE name = 'durationMs'")
+  if (column.get() !== undefined) return
+  db.transaction(() => {
+    // Another process may have added it meanwhile.
+    if (column.get() === undefined) db.exec('ALTER TABLE entries ADD COLUMN durationMs INTEGER')
+  }).immediate()
+}
+
 const COLUMNS =
-  'id, until, count, event, route, scope, token, mark, holder, result, "by", requestId, remote, client, traceId, method, path'
+  'id, until, count, event, route, scope, token, mark, holder, result, "by", requestId, remote, client, traceId, method, path, durationMs'
 
 /** A new entry. Tuples are cheaper to send to the thread than objects. */
 export type NewRow = readonly [
@@ -57,6 +68,7 @@ export type State = readonly [
   mark: Token | undefined,
   /** `SenderColumns` as JSON. */
   sender: string | undefined,
+  durationMs?: number | undefined,
 ]
 
 /** The most entries deleted at a time, so that requests can run in between. */
@@ -230,11 +242,11 @@ function prepare(db: Database) {
       .pluck(),
     has: db.prepare<[number]>('SELECT 1 FROM entries WHERE id = ?'),
     insert: db.prepare(`
-      INSERT INTO entries (until, count, mark, requestId, remote, client, traceId, method, path,
-        id, event, route, scope, token, holder, result, "by")
-      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`),
+      INSERT INTO entries (until, count, durationMs, mark, requestId, remote, client, traceId,
+        method, path, id, event, route, scope, token, holder, result, "by")
+      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`),
     change: db.prepare(`
-      UPDATE entries SET until = ?, count = ?, mark = ?,
+      UPDATE entries SET until = ?, count = ?, durationMs = ?, mark = ?,
         requestId = ?, remote = ?, client = ?, traceId = ?, method = ?, path = ?
       WHERE id = ?`),
     count: db
@@ -253,9 +265,9 @@ function prepare(db: Database) {
 
 const NOBODY: SenderColumns = [null, null, null, null, null, null]
 
-function columnsOf([until, count, mark, sender]: State): unknown[] {
+function columnsOf([until, count, mark, sender, durationMs]: State): unknown[] {
   const from = sender === undefined ? NOBODY : (JSON.parse(sender) as SenderColumns)
-  return [until, count, textOf(mark), ...from]
+  return [until, count, durationMs, textOf(mark), ...from]
 }
 
 function textOf(token: Token | undefined): string | undefined {

@@ -1,7 +1,7 @@
 import type { Sender } from '../../model/sender.ts'
 import { ownCopy } from '../../base/text.ts'
 import type { Token } from '../../model/token.ts'
-import type { NewEvent, HistoryEvent } from './history.ts'
+import { BRIEF_MS, type NewEvent, type HistoryEvent } from './history.ts'
 
 /**
  * Aggregates events until they are written. This runs for every proxied write, so it must be very
@@ -40,8 +40,9 @@ export class Tally {
     const key = happened.result === 'unmatched' ? this.#pathKey(from) : (happened.scope ?? '')
     const entry = this.#find(happened, from, key) ?? this.#begin(happened, now, from, key)
     entry.count++
-    entry.until = now
     const isLeftOut = entry.event === 'left_out'
+    if (happened.durationMs !== undefined && !isLeftOut) entry.addPeriod(happened.durationMs, now)
+    entry.until = now
     if (!isLeftOut) entry.mark = happened.mark
     if (entry.isWaiting) return
     entry.isWaiting = true
@@ -157,7 +158,7 @@ export class Tally {
 /**
  * Equal events in one minute of the clock share an entry, so that a busy owner costs one row a
  * minute. Events are equal if they have the same type, route, scope, token, holder, result and
- * sender. The sender is not compared for accepted writes.
+ * sender, and if both or neither have a duration. The sender is not compared for accepted writes.
  */
 const MINUTE_MS = 60_000
 
@@ -204,6 +205,7 @@ export class Entry {
   mark: Token | undefined
   until: number
   count = 0
+  durationMs: number | undefined
   /** A recent sender, encoded by `textOf`. */
   sender: string | undefined
   /** The row id. Undefined until the entry is written. */
@@ -226,8 +228,15 @@ export class Entry {
     this.previous = previous
   }
 
+  /** Joins the period to the previous one, or replaces that after a pause. Set `until` afterwards. */
+  addPeriod(durationMs: number, now: number): void {
+    const isJoined = now - durationMs < this.until + BRIEF_MS
+    const joinedMs = (this.durationMs ?? 0) + now - this.until
+    this.durationMs = isJoined ? Math.max(durationMs, joinedMs) : durationMs
+  }
+
   isOf(
-    { event, route, scope, token, holder, result, by }: NewEvent,
+    { event, route, scope, token, holder, result, by, durationMs }: NewEvent,
     from: Sender | undefined,
   ): boolean {
     return (
@@ -237,6 +246,7 @@ export class Entry {
       this.holder === holder &&
       this.route === route &&
       this.by === by &&
+      (this.durationMs === undefined) === (durationMs === undefined) &&
       this.remote === from?.remote &&
       this.client === from?.client &&
       this.scope === scope

@@ -17,7 +17,11 @@ import type { ForwardedStale } from './wrong-marks.ts'
 /** What one replica says about itself. All values are JSON. */
 export type ReplicaReport = RecordedReport &
   StoreReport &
-  HistoryReport & { readonly fencing: ReturnType<typeof reportFencing> }
+  HistoryReport & {
+    readonly fencing: ReturnType<typeof reportFencing>
+    /** The writes that have not ended, and so are not in the records. 1.0.4 does not report them. */
+    readonly openWrites?: number
+  }
 
 export interface RecordedReport {
   readonly records: Records

@@ -427,14 +427,18 @@ export interface NotEnforcing extends Judged {
    */
   readonly withoutSuccess?:
     { readonly count: number; readonly status?: number | undefined } | undefined
+  /** Set if some write has not ended. */
+  readonly hasOpenWrite?: boolean
 }
 
 /** No write has passed the fence and succeeded under the current routes and upstream. */
 export interface NothingFencedYet extends Judged {
   readonly kind: 'nothing_fenced_yet'
   readonly since: string
-  /** All writes since then. */
+  /** All writes that have ended since then. */
   readonly writes: number
+  /** Set if some write has not ended. */
+  readonly hasOpenWrite?: boolean
 }
 
 /** A declared name, and the writes that the fence has accepted under it, or would have. */

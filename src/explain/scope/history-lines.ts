@@ -2,9 +2,17 @@
  * The lines in which `history`, `show` and the page list history entries. Their texts are not
  * sanitized.
  */
-import type { HistoryEntry, HistoryEvent } from '../../evidence/history/history.ts'
-import type { Tone } from '../words.ts'
-import { wasLetThrough, withoutDoubles, wouldBeRefused } from './entries.ts'
+import { BRIEF_MS, type HistoryEntry, type HistoryEvent } from '../../evidence/history/history.ts'
+import { nameReason } from '../findings/wording.ts'
+import { duration, type Tone } from '../words.ts'
+import {
+  OBSERVED,
+  READ_RESULTS,
+  TAKES_OVER,
+  wasLetThrough,
+  withoutDoubles,
+  wouldBeRefused,
+} from './entries.ts'
 
 export interface HistoryLine {
   /** When it happened last, as ISO 8601. */
@@ -26,6 +34,7 @@ export interface HistoryLine {
 
 /** Both `entries` and the result are newest first. */
 export function historyLinesOf(entries: readonly HistoryEntry[]): HistoryLine[] {
+  const takeovers = entries.filter(({ event }) => TAKES_OVER.includes(event))
   return folded(withoutDoubles(entries)).map((entry) => {
     const { until, scope = '', event, count, token = '', mark = '' } = entry
     return {
@@ -36,7 +45,7 @@ export function historyLinesOf(entries: readonly HistoryEntry[]): HistoryLine[] 
       token,
       mark,
       ...senderCells(entry),
-      what: whatOf(entry),
+      what: whatOf(entry, takeovers),
       requestId: wasInterrupted(entry) ? entry.requestId : undefined,
     }
   })
@@ -53,6 +62,7 @@ const TONES: ReadonlyMap<HistoryEvent, Tone> = new Map([
   ['raised_by_hand', 'strong'],
   ['reset_by_hand', 'strong'],
   ['lease_refused', 'wait'],
+  ['barrier_wait', 'wait'],
   ['barrier_timeout', 'wait'],
   ['outcome_unknown', 'wait'],
   ['settle_too_short', 'wait'],
@@ -68,6 +78,7 @@ const REPEATED: readonly HistoryEvent[] = [
   'unissued_write',
   'write_refused',
   'write_passed',
+  'barrier_wait',
   'barrier_timeout',
   'lease_refused',
 ]
@@ -86,14 +97,16 @@ function folded(entries: readonly HistoryEntry[]): Folded[] {
     const ofScope = newest.get(scope) ?? new Map<string, number>()
     newest.set(scope, ofScope)
     if (!REPEATED.includes(event)) ofScope.clear()
-    const key = JSON.stringify([event, token, mark, result, method, path, whoOf(entry), remote])
+    const isTimed = entry.durationMs !== undefined
+    const what = [event, token, mark, result, method, path, isTimed]
+    const key = JSON.stringify([...what, whoOf(entry), remote])
     const index = ofScope.get(key) ?? lines.length
     const line = lines[index]
     const count = entry.count + (line?.count ?? 0)
     lines[index] = {
       ...(line ?? entry),
       count,
-      isExample: entry.count > 1 || line?.isExample === true,
+      isExample: entry.count > 1 || (line !== undefined && (line.isExample || isTimed)),
     }
     ofScope.set(key, index)
   }
@@ -117,9 +130,53 @@ function senderCells(line: Folded): Pick<HistoryLine, 'who' | 'address'> {
   return { who: line.holder ?? example(who), address: example(address) }
 }
 
-function whatOf(line: Folded): string {
-  const { method, path, result = '', isExample } = line
+function whatOf(line: Folded, takeovers: readonly HistoryEntry[]): string {
+  const { method, path, isExample } = line
   const request = [method, path].filter((part) => part !== undefined).join(' ')
-  const fate = wasLetThrough(line) ? `${result}, ${wouldBeRefused(line)}` : result
-  return `${isExample ? example(request) : request} ${fate}`.trim()
+  const facts = [
+    describeResult(line),
+    wasLetThrough(line) ? wouldBeRefused(line) : undefined,
+    describeDuration(line, takeovers),
+  ]
+  const fate = facts.filter((fact) => fact !== undefined).join(', ')
+  return [isExample ? example(request) : request, fate].filter((part) => part !== '').join(': ')
+}
+
+/** The results that `nameReason` does not know. */
+const RESULTS: ReadonlyMap<string, string> = new Map([
+  [OBSERVED, 'let through'],
+  [READ_RESULTS.enforce, 'a read'],
+  [READ_RESULTS.observe, 'a read, let through'],
+  ['other_scope', 'refused in another scope'],
+  ['left', 'the client disconnected'],
+  ['client-timeout', 'the client stopped sending'],
+  ['overtaken', 'cut off by a takeover'],
+  ['reset', 'the connection to the API broke'],
+  ['timeout', 'the API timed out'],
+  ['unreachable', 'no connection to the API'],
+  ['stopping', 'the proxy stopped'],
+])
+
+function describeResult({ event, result }: HistoryEntry): string | undefined {
+  if (result === undefined || event === 'left_out') return result
+  if (event === 'barrier_timeout' && result === 'busy') return 'older writes had not ended'
+  if (event === 'outcome_unknown' && result === 'unavailable') return 'cut off by the proxy'
+  return RESULTS.get(result) ?? nameReason(result)
+}
+
+function describeDuration(
+  { event, scope, token, until, durationMs }: HistoryEntry,
+  takeovers: readonly HistoryEntry[],
+): string | undefined {
+  if (durationMs === undefined) return undefined
+  if (event === 'barrier_wait') return `waited ${duration(durationMs)} for older writes`
+  const end = Date.parse(until)
+  // A lease is granted just as the last older write ends.
+  const isDuring = (at: number) => at >= end - durationMs && at <= end + BRIEF_MS
+  const wasOvertaken = takeovers.some(
+    (one) => one.scope === scope && one.mark === token && isDuring(Date.parse(one.at)),
+  )
+  return wasOvertaken
+    ? `sent before the takeover, took ${duration(durationMs)}`
+    : `in flight for ${duration(durationMs)}`
 }

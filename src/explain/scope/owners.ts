@@ -97,14 +97,18 @@ function nameOf(
   const raisers = token === view.mark && view.raisedBy !== undefined ? [view.raisedBy] : []
   const writes = [...view.writes, ...view.waits].filter((write) => write.token === token)
   const known = [...raisers, ...entries, ...writes]
+  // Any number of clients may send a stale token, so their addresses do not name its owner.
+  const stale = entries.filter(({ event }) => event === 'stale_write')
+  const owning = [...raisers, ...entries.filter(({ event }) => event !== 'stale_write'), ...writes]
   const lease = view.lease?.token === token ? view.lease : undefined
   const holder = lease?.holder ?? (token === view.mark ? grantingTo(view)?.holder : undefined)
   const name =
     holder ??
     known.find(({ holder }) => holder !== undefined)?.holder ??
-    known.find(({ client }) => client !== undefined)?.client ??
-    known.find(({ remote }) => remote !== undefined && !NOWHERE.has(remote))?.remote
-  return name === undefined ? undefined : readable(name, 40)
+    owning.find(({ client }) => client !== undefined)?.client ??
+    owning.find(({ remote }) => remote !== undefined && !NOWHERE.has(remote))?.remote
+  if (name !== undefined) return readable(name, 40)
+  return stale.some((entry) => senderOf(entry) !== SOMEBODY) ? sendersOf(stale) : undefined
 }
 
 /**

@@ -1,4 +1,3 @@
-import { groupBy } from '../../base/lists.ts'
 import type { SettleCause } from '../../model/settle-cause.ts'
 import type { LeaseView, Overview, ScopeView, Settings, WriteView } from '../views.ts'
 import type { HistoryEntry } from '../../evidence/history/history.ts'
@@ -181,14 +180,14 @@ function isStillBlocked(view: ScopeView, { entries }: Owner, now: number): boole
 }
 
 /**
- * The clients with a pending lease request, one for each holder name. Clients whose request was
- * refused are left out, because they may have exited.
+ * The pending lease requests. Clients whose request was refused are left out, because they may have
+ * exited.
  */
 function asksOf(view: ScopeView): Waiting[] {
   const granting = grantingTo(view)
   const owner = view.lease?.holder ?? granting?.holder ?? view.raisedBy?.holder
   const asking = view.asking.filter((ask) => ask !== granting)
-  return groupBy(asking, ({ holder }) => holder).map(([{ holder, since }]) => ({
+  return asking.map(({ holder, since }) => ({
     // Workers on one machine have the same name, unless they choose one.
     who: `${readable(holder, 40)}${holder === owner ? ' (another request)' : ''}`,
     since: Date.parse(since),

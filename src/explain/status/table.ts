@@ -90,7 +90,7 @@ function byReason({ refusals }: RouteView) {
 
 function describeWrites(route: RouteView, now: number): string {
   const { mode, writes, results, slowest, lastFailureAt } = route
-  if (writes === 0) return 'no write yet'
+  if (writes === 0) return 'no finished write yet'
   const parts = [countOf(writes, 'write')]
   const accepted = results.find(({ result }) => result === 'accepted')
   if (mode === 'observe' && accepted !== undefined)

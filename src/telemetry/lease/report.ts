@@ -1,5 +1,5 @@
 import type { Leader } from '../../core/fence/replica/election.ts'
-import type { History } from '../../evidence/history/history.ts'
+import { BRIEF_MS, type History } from '../../evidence/history/history.ts'
 import type { Log } from '../../base/log.ts'
 import type { Metrics } from '../metrics.ts'
 import { formatToken } from '../../model/token.ts'
@@ -23,6 +23,8 @@ export function reportLeases(metrics: Metrics, log: Log, history: History): Leas
       metrics.leasesAcquired.inc()
       metrics.tokensIssued.inc()
       if (from !== undefined) metrics.leaseTakeovers.inc()
+      if (waitedForOlderMs >= BRIEF_MS)
+        history.note({ event: 'barrier_wait', scope, token, holder, durationMs: waitedForOlderMs })
       history.note({ event: 'lease_granted', scope, token, mark: from, holder })
       log.info(
         {

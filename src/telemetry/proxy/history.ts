@@ -3,9 +3,10 @@
  * entry in each.
  */
 import type { Sender, WriteInfo } from '../../model/sender.ts'
+import { BRIEF_MS } from '../../evidence/history/history.ts'
 import { READ_RESULTS } from '../../explain/scope/entries.ts'
 import { REFUSALS } from '../../http/problems.ts'
-import type { WriteEvent } from '../../core/proxy/write-event.ts'
+import type { ForwardedWrite, WriteEvent } from '../../core/proxy/write-event.ts'
 import type { Request } from '../../core/proxy/request.ts'
 import type { ReportDependencies } from './dependencies.ts'
 import type { RefusalReport } from '../../core/proxy/refusal.ts'
@@ -26,11 +27,17 @@ export function noteWrite(
       history.note({ event: 'barrier_timeout', route, scope, token, result: 'left' }, sender)
   } else if (event.kind !== 'refused' && event.decision === 'accepted') {
     const { outcome } = event
-    for (const { route, scope, token, isOverlapped } of write.parts ?? [write]) {
+    const tookMs = durationOf(event)
+    for (const { route, scope, token, isOverlapped, overtakenBy } of write.parts ?? [write]) {
+      // Without its duration, a write that ends after a takeover would seem to have been stale.
+      const durationMs = tookMs >= BRIEF_MS || overtakenBy !== undefined ? tookMs : undefined
       if (outcome.kind === 'unknown')
-        history.note({ event: 'outcome_unknown', route, scope, token, result: outcome.why }, sender)
+        history.note(
+          { event: 'outcome_unknown', route, scope, token, result: outcome.why, durationMs },
+          sender,
+        )
       else if (outcome.kind === 'responded' && isOverlapped !== true)
-        history.note({ event: 'write', route, scope, token }, sender)
+        history.note({ event: 'write', route, scope, token, durationMs }, sender)
     }
   }
   if (refusal === undefined) return
@@ -39,6 +46,17 @@ export function noteWrite(
   const { event: name = 'write_refused', causes } = refusal
   for (const { route, scope, token } of write.parts.filter((part) => !causes.includes(part)))
     history.note({ event: name, route, scope, token, result: 'other_scope' }, sender)
+}
+
+function durationOf({ write: { sentAt = Infinity }, upstreamMs = 0 }: ForwardedWrite): number {
+  return sentAt === Infinity ? upstreamMs : Math.ceil(performance.now() - sentAt)
+}
+
+export function noteWait({ history }: ReportDependencies, write: WriteInfo, ms: number): void {
+  if (ms < BRIEF_MS) return
+  const durationMs = Math.round(ms)
+  for (const { route, scope, token } of write.parts ?? [write])
+    history.note({ event: 'barrier_wait', route, scope, token, durationMs }, write.sender)
 }
 
 /**

@@ -16,7 +16,7 @@ import type { ProxyEvents } from '../../core/proxy/events.ts'
 import { UNROUTED, settleRuleFor, type Plan } from '../../core/proxy/plan.ts'
 import { BufferCondition } from './buffer-condition.ts'
 import type { ReportDependencies, ReportSettings } from './dependencies.ts'
-import { noteRefusedRead, noteUnenforced, noteWrite } from './history.ts'
+import { noteRefusedRead, noteUnenforced, noteWait, noteWrite } from './history.ts'
 import { logCutOff, logOverdueEnd, logRefusedRead, logUnenforced, logWrite } from './log.ts'
 import { exampleOfRead, isRewrite, recordIfEndless, recordInvalid, recordWrite } from './records.ts'
 import { describeRefusal, type RefusalReport } from '../../core/proxy/refusal.ts'
@@ -140,16 +140,19 @@ export class Report implements ProxyEvents {
     if (facts.status !== undefined) this.stillOpen(request, facts.upstreamMs ?? 0)
   }
 
-  waiting(req: IncomingMessage, { route }: Write, where: 'commit' | 'barrier'): () => void {
+  waiting(req: IncomingMessage, write: Write, where: 'commit' | 'barrier'): () => void {
     const { metrics, tracing } = this.#deps
-    const meter = metrics.of(route)
+    const meter = metrics.of(write.route)
     const since = performance.now()
     const endSpan = tracing?.wait(req, where)
     meter.waiting++
     return () => {
       meter.waiting--
       endSpan?.()
-      if (where === 'barrier') metrics.barrierWait.observe((performance.now() - since) / 1000)
+      if (where !== 'barrier') return
+      const waitedMs = performance.now() - since
+      metrics.barrierWait.observe(waitedMs / 1000)
+      noteWait(this.#deps, write, waitedMs)
     }
   }
 

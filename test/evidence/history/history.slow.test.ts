@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
+import { gunzipSync } from 'node:zlib'
 import Database from 'better-sqlite3'
 import { retain } from '../../../src/base/sqlite-objects.ts'
 import type { Sender } from '../../../src/model/sender.ts'
@@ -331,4 +332,24 @@ test('entries are deleted when they are older than the retention time', async (t
   const bytes = readFileSync(path.join(folder, 'history.db'), 'latin1')
   assert.ok(bytes.includes('/jobs/18'))
   assert.ok(!bytes.includes('/jobs/17'), 'the deleted entry is still in the free space')
+})
+
+test('a history of 1.0.4 keeps its entries and its version, and then stores durations', async (t) => {
+  const folder = await temporaryFolder(t)
+  const file = path.join(folder, 'history.db')
+  for (const name of ['history.db', 'history.db-wal']) {
+    const packed = readFileSync(`test/fixtures/sqlite/7-a0a0c0df/${name}.gz`)
+    writeFileSync(path.join(folder, name), gunzipSync(packed))
+  }
+  const db = retain(new Database(file))
+  t.after(() => db.close())
+  const before = db.prepare('SELECT count(*) FROM entries').pluck().get()
+
+  const { history, warnings } = open(t, folder, { keepMs: 36_500 * DAY_MS })
+  assert.equal((await find(history, { limit: 1_000 })).length, before)
+  history.note({ ...write('/long'), durationMs: 40_000 })
+  const [entry] = await find(history, { scope: '/long' })
+  assert.equal(entry?.durationMs, 40_000)
+  assert.equal(db.pragma('user_version', { simple: true }), 1)
+  assert.deepEqual(warnings, [])
 })

@@ -178,3 +178,14 @@ test('while the disk takes nothing, some thousand entries wait, and the rest is 
   disk.saveAll(tally)
   assert.equal(disk.count('write'), MAX_WAITING + 1, 'it goes on as before')
 })
+
+test('long writes share an entry, whose duration covers those that follow each other without a pause', () => {
+  const tally = new Tally()
+  tally.note({ ...write('/a'), durationMs: 4_000 }, START + 5_000)
+  tally.note(write('/a'), START + 5_100)
+  tally.note({ ...write('/a'), durationMs: 2_000 }, START + 7_500)
+  const [long, brief] = tally.take()
+  assert.deepEqual([long?.count, long?.durationMs, brief?.durationMs], [2, 6_500, undefined])
+  tally.note({ ...write('/a'), durationMs: 3_000 }, START + 20_000)
+  assert.deepEqual([long?.count, long?.durationMs], [3, 3_000])
+})

@@ -52,7 +52,7 @@ test('a stale poller is listed, and leaves a working route calm', async (t) => {
   )
   assert.match(
     (await it.run('show /jobs/17')).text,
-    /stale_write ×\d+ +41 +42 +10\.0\.0\.2 .*GET \/jobs\/17 read/,
+    /stale_write ×\d+ +41 +42 +10\.0\.0\.2 .*GET \/jobs\/17: a read/,
   )
   it.pass(26 * HOUR)
   await it.expect()
@@ -104,7 +104,7 @@ test('claims without the key end the calm, and need action until one passes', as
   for (let i = 0; i < 9; i++) await claim(it, 2)
   await it.expect('action reads_refused')
   assert.equal(await readMetric(it.adminPort, 'fencing_findings', { kind: 'reads_refused' }), 1)
-  assert.match((await it.run('show /jobs/17')).text, /10\.0\.0\.2 .*forbidden[^]*check its key/)
+  assert.match((await it.run('show /jobs/17')).text, /10\.0\.0\.2 .*not permitted[^]*check its key/)
   it.pass(1_000)
   assert.equal((await claim(it, 2, KEY)).status, 204)
   await it.expect('note reads_refused')
@@ -135,7 +135,7 @@ test('an observed stale read is not taken for a late write', async (t) => {
   assert.equal((await read(it, 41)).status, 200)
   await it.expect('warning not_enforcing', 'note reads_refused')
   const { text } = await it.run('show /jobs/17')
-  assert.match(text, /observed_read, would be refused/)
+  assert.match(text, /a read, let through, would be refused/)
   assert.doesNotMatch(text, /replaced newer data/)
 })
 
@@ -159,7 +159,7 @@ for (const [framing, headers] of [
     assert.equal((await it.send('PUT /jobs/17', 1, undefined, ask)).status, 413)
     const expected = /body larger than buffer[^]*Raise buffer above the largest body/
     assert.match((await it.run('status')).text, expected)
-    assert.match((await it.run('show /jobs/17')).text, /oversized[^]*Raise buffer/)
+    assert.match((await it.run('show /jobs/17')).text, /body larger than buffer[^]*Raise buffer/)
   })
 
   test(`an observed body that is too large stays a problem after a small one, ${framing}`, async (t) => {

@@ -44,7 +44,10 @@ const COMMANDS: readonly (readonly [command: string, ...shows: RegExp[]])[] = [
   ['fencing-proxy show /jobs/17', /a write of worker-b[^]*restart the API[^]*Do not restart/],
   ['fencing-proxy release /jobs/204 1', /worker-x has ended/],
   ['fencing-proxy status', /stale token/, /New owners are blocked in \w+ scope/, /What to do/],
-  ['fencing-proxy history --since 1h --event outcome_unknown', /\/jobs\/202 .* reset$/m],
+  [
+    'fencing-proxy history --since 1h --event outcome_unknown',
+    /\/jobs\/202 .* the connection to the API broke/,
+  ],
   ['fencing-proxy history --since 1h --event stale_write', /\/jobs\/88 .*stale_write ×4/],
   ['openssl x509 -noout -enddate -in /run/secrets/tls.crt', /^notAfter=/],
 ]

@@ -38,15 +38,17 @@ export function* judgeEnforcement(evidence: Recorded): Iterable<Finding> {
   const since = Math.min(now, ...reports.map(({ records }) => records.since))
   const enforcing = config.routes.filter(({ mode }) => mode === 'enforce').length
   const observing = config.routes.filter(({ mode }) => mode === 'observe').length
+  const isOpen = reports.some(({ openWrites = 0 }) => openWrites > 0)
+  const open = isOpen ? { hasOpenWrite: isOpen } : {}
   if (observing > 0 || enforcing === 0) {
     const byFlag = config.observe !== undefined
     const facts = { enforcing, observing, byFlag, ...factsOfObserved(evidence, since) }
-    yield { kind: 'not_enforcing', severity: 'warning', ...facts }
+    yield { kind: 'not_enforcing', severity: 'warning', ...facts, ...open }
   }
   const hasWorked = routeRecords(evidence).some(({ lastFencedAt }) => lastFencedAt > 0)
   if (enforcing === 0 || hasWorked) return
   const writes = sumBy(routeRecords(evidence), countWrites)
-  yield { kind: 'nothing_fenced_yet', severity: 'warning', since: isoTime(since), writes }
+  yield { kind: 'nothing_fenced_yet', severity: 'warning', since: isoTime(since), writes, ...open }
 }
 
 function factsOfObserved(evidence: Recorded, recordingSince: number) {
@@ -105,11 +107,13 @@ function withoutSuccess(observed: readonly RouteRecord[]): NotEnforcing['without
 }
 
 export function describeNothingFenced(
-  { since, writes }: NothingFencedYet,
+  { since, writes, hasOpenWrite }: NothingFencedYet,
   overview: Overview,
   now: number,
 ): Described {
   const time = zonedTime(Date.parse(since), now)
+  if (writes === 0 && hasOpenWrite)
+    return { title: 'No write has ended yet.', text: 'At least one is in progress.', advice: [] }
   if (writes === 0)
     return {
       title: 'No write yet.',
@@ -149,6 +153,8 @@ export function describeNotEnforcing(
     enforcing === 0
       ? 'Not enforcing yet.'
       : `${capitalized(counted(observing, 'route'))} ${observing === 1 ? 'does' : 'do'} not enforce yet.`
+  if (writes === 0 && finding.hasOpenWrite)
+    return { title, text: 'A write is in progress, and no observed one has ended yet.', advice: [] }
   if (writes === 0)
     return { title, text: 'No write has been observed yet.', advice: adviseFirstWrite(overview) }
   const share = `${wouldRefuse === 0 ? 'none' : thousands(wouldRefuse)} of ${countOf(writes, 'observed write')}`
