@@ -1,5 +1,11 @@
 import { ownCopy } from '../../base/text.ts'
-import type { InvalidGroup, InvalidRecord, InvalidRequest } from './types.ts'
+import {
+  addPeriod,
+  type InvalidGroup,
+  type InvalidRecord,
+  type InvalidRequest,
+  type Period,
+} from './types.ts'
 
 /**
  * This limit applies separately to requests with a token and to those without. So a scanner cannot
@@ -18,10 +24,10 @@ const MAX_REASON = 200
  */
 export class InvalidRequests {
   readonly #groups = new Map<string, InvalidGroup>()
-  #total: Omit<InvalidRecord, 'groups'> | undefined
+  #total: Period | undefined
 
   add(request: InvalidRequest, now: number, keptSince: number): void {
-    this.#count(1, now, now)
+    this.#count({ count: 1, since: now, until: now })
     this.#expire(keptSince)
     this.#list({ ...request, reason: request.reason.slice(0, MAX_REASON), count: 1, until: now })
   }
@@ -36,18 +42,14 @@ export class InvalidRequests {
   }
 
   /** Adds the record of an earlier run. */
-  restore({ count, since, until, groups }: InvalidRecord): void {
-    this.#count(count, since, until)
+  restore({ groups, ...total }: InvalidRecord): void {
+    this.#count(total)
     for (const group of groups) this.#list(group)
   }
 
-  #count(count: number, since: number, until: number): void {
-    const total = this.#total ?? { count: 0, since, until }
-    this.#total = {
-      count: total.count + count,
-      since: Math.min(total.since, since),
-      until: Math.max(total.until, until),
-    }
+  #count(period: Period): void {
+    if (this.#total === undefined) this.#total = period
+    else addPeriod(this.#total, period)
   }
 
   #list(group: InvalidGroup): void {

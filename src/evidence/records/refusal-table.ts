@@ -1,6 +1,7 @@
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { withOwnTexts } from './examples.ts'
 import {
+  addPeriod,
   isLaterMinute,
   LISTED_MS,
   type Refusal,
@@ -181,7 +182,7 @@ function addToPaths(
   const known = paths.get(pathKey(group))
   if (known !== undefined) {
     if (isLaterMinute(group.until, known.until)) known.example = keep(group).example
-    addCounts(known, group)
+    addPeriod(known, group)
     return true
   }
   const isNewProgram =
@@ -209,14 +210,8 @@ function addToOthers(
 ): RefusalGroup {
   if (known === undefined) return { ...keep(group), rest }
   if (group.until > known.until) known.example = keep(group).example
-  addCounts(known, group)
+  addPeriod(known, group)
   return known
-}
-
-function addCounts(group: RefusalGroup, other: RefusalGroup): void {
-  group.count += other.count
-  group.since = Math.min(group.since, other.since)
-  group.until = Math.max(group.until, other.until)
 }
 
 const UUID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/gi

@@ -2,7 +2,7 @@
  * Removes details from the record of a route, but keeps the counts. Paths and senders can be
  * personal data.
  */
-import type { DroppedRefusals, RefusalGroup, RouteRecord } from './types.ts'
+import { addPeriod, type DroppedRefusals, type RefusalGroup, type RouteRecord } from './types.ts'
 
 /** Removes the details of writes from before `since`. The `RefusalTable` expires its own groups. */
 export function dropDetails(record: RouteRecord, since: number): void {
@@ -29,8 +29,6 @@ export function addDropped(record: RouteRecord, more: DroppedRefusals): void {
     dropped.push(more)
     return
   }
-  known.count += more.count
-  known.since = Math.min(known.since, more.since)
-  known.until = Math.max(known.until, more.until)
+  addPeriod(known, more)
   known.openUntil = Math.max(known.openUntil, more.openUntil)
 }

@@ -38,6 +38,7 @@ export type RouteKey = Pick<RouteRecord, 'route' | 'isPass'>
 export type Mode = NonNullable<RouteRecord['mode']>
 export type Answers = NonNullable<RouteRecord['answers']>
 export type Streak = NonNullable<RouteRecord['rejections']>
+export type Period = Omit<Streak, 'reason'>
 
 export type RecentWrites = NonNullable<StoredRoute['recent']>
 export type RecentWrite = Item<RecentWrites['counted']>
@@ -127,6 +128,13 @@ export const DAY_MS = 24 * HOUR_MS
 
 /** Groups are listed for this long after their last write, so that a weekly job stays visible. */
 export const LISTED_MS = 8 * DAY_MS
+
+/** Adds the requests of `other` to `period`. */
+export function addPeriod(period: Period, other: Period): void {
+  period.count += other.count
+  period.since = Math.min(period.since, other.since)
+  period.until = Math.max(period.until, other.until)
+}
 
 /**
  * Whether `at` is in a later minute. A write from a later minute replaces an example, so that no

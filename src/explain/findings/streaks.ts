@@ -1,6 +1,6 @@
 /** Decides when failures in a row are more than a restart or a retry can explain. Pure. */
 import { maxBy, sumBy } from '../../base/lists.ts'
-import type { Streak } from '../../evidence/records/types.ts'
+import type { Period, Streak } from '../../evidence/records/types.ts'
 import { isoTime, latest, routeRecords, type Recorded } from './evidence.ts'
 
 /** Fewer refusals in a row may be one job's retries, or an operator's trial. */
@@ -18,11 +18,6 @@ const RETRY_WITHIN_MS = 5 * 60_000
 /** A shorter outage may be a restart of the API. */
 export const RESTART_MS = 30_000
 
-/** If many writes fail, an outage needs action after this time instead of `RESTART_MS`. */
-const QUICK_RESTART_MS = 10_000
-
-type Period = Omit<Streak, 'reason'>
-
 export function streakOf(parts: readonly Period[]): Period {
   return {
     count: sumBy(parts, ({ count }) => count),
@@ -35,14 +30,10 @@ export function hasLasted({ count, since, until }: Period): boolean {
   return count >= FAILURES_IN_A_ROW && until - since >= RESTART_MS
 }
 
-/**
- * Whether many writes are failing now, and a restart of the API cannot explain that. An API that
- * has never worked is not assumed to be restarting.
- */
-export function isFailingNow({ count, since, until }: Period, evidence: Recorded): boolean {
+/** Whether many writes are failing now at an API that has never worked, and so is not restarting. */
+export function failsFromStart({ count, until }: Period, evidence: Recorded): boolean {
   const hasEverWorked = routeRecords(evidence).some(({ lastSuccessAt }) => lastSuccessAt > 0)
-  const mayBeRestart = hasEverWorked && until - since < QUICK_RESTART_MS
-  return count >= REFUSALS_IN_A_ROW && isOngoing(until, evidence.now) && !mayBeRestart
+  return !hasEverWorked && count >= REFUSALS_IN_A_ROW && isOngoing(until, evidence.now)
 }
 
 export function isOngoing(until: number, now: number): boolean {

@@ -24,16 +24,14 @@ test('an unreachable API needs action once that is too long for a restart, until
     '2 x down, 30s, down, reset, 25h': 'action',
     '2 x down, 30s, down, 26h': '',
     '2 x down, 30s, down, 500': '',
-    '200, 99 x down, 9s, down': 'warning',
-    '200, 8 x down, 10s, down': 'warning',
-    '200, 9 x down, 10s, down, 299s': 'action',
-    '200, 9 x down, 10s, down, 301s': 'warning',
+    '200, 99 x down, 29s, down': 'warning',
+    '10 x down, 300s': 'action',
+    '10 x down, 301s': 'warning',
     '200, 9 x down, 10s, 200, down': 'warning',
     '200, 9 x missing, 10s, down': 'warning',
     '9 x down': 'warning',
     '10 x down': 'action',
     '200, missing /x, 10 x down': 'warning',
-    '200, 9 x down, 10s, down, 300s': 'action',
   })
 })
 

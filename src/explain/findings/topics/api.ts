@@ -13,7 +13,7 @@ import { ago, countOf, duration, readable, sentence } from '../../words.ts'
 import { currentRoute } from '../current-route.ts'
 import { isoTime, isRecent, latest, routeRecords, showExample, type Recorded } from '../evidence.ts'
 import type { ApiFailing, Finding, SettleNotConfigured, TimeLimit } from '../finding.ts'
-import { factsOf, hasLasted, isFailingNow, RESTART_MS, streakOf } from '../streaks.ts'
+import { factsOf, failsFromStart, hasLasted, RESTART_MS, streakOf } from '../streaks.ts'
 import { atReplica, nameRequest, nameRoute, nameWriter, type Described } from '../wording.ts'
 
 export function* judgeUnreachable(evidence: Recorded): Iterable<Finding> {
@@ -32,7 +32,7 @@ export function* judgeUnreachable(evidence: Recorded): Iterable<Finding> {
     const writes = alike
       .flatMap(({ routes }) => routes.flatMap(({ recent }) => recent.counted))
       .filter(({ result, until }) => result === 'unreachable' && until >= lastResponseAt)
-    const failsEveryWrite = isFailingNow(streakOf(writes), evidence)
+    const failsEveryWrite = failsFromStart(streakOf(writes), evidence)
     const severity = hasLasted(outage) || failsEveryWrite ? 'action' : 'warning'
     yield { kind: 'api_unreachable', severity, replica, routes: [], ...factsOf(outage) }
   }

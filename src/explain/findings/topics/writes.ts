@@ -26,8 +26,8 @@ import type { ApiFailing, Finding, WritesRefused } from '../finding.ts'
 import {
   factsOf,
   FAILURES_IN_A_ROW,
+  failsFromStart,
   hasLasted,
-  isFailingNow,
   isOngoing,
   REFUSALS_IN_A_ROW,
   streakOf,
@@ -257,7 +257,7 @@ function needsAction(
     case 'unavailable':
       return goesOn
     case 'outage':
-      return hasLasted(outage) || isFailingNow(outage, evidence)
+      return hasLasted(outage) || failsFromStart(outage, evidence)
     case 'error':
       return streak.count >= FAILURES_IN_A_ROW || hasLasted(outage)
     case 'resource':
