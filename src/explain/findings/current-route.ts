@@ -55,6 +55,21 @@ export function currentMode(group: RefusalGroup, evidence: Recorded): Mode {
   return lacksToken && route.missingToken === 'pass' ? 'pass' : route.mode
 }
 
+/** The groups of all replicas, each with the mode that its writes would meet at their replica. */
+export function groupsWithModes(evidence: Recorded): { group: RefusalGroup; mode: Mode }[] {
+  const { reports } = evidence
+  return reports.flatMap(({ records }) => {
+    // Of a replica with other settings, only the modes of its routes are known.
+    const hasOtherSettings = records.digest !== reports[0]?.records.digest
+    return records.routes.flatMap(({ rows, mode }) =>
+      rows.map((group) => ({
+        group,
+        mode: hasOtherSettings && mode === 'observe' ? mode : currentMode(group, evidence),
+      })),
+    )
+  })
+}
+
 /** The route that the group's writes lacked, if it has been added since. */
 export function addedRoute(group: RefusalGroup, evidence: Recorded): Route | undefined {
   return group.route === NO_ROUTE && group.reason === 'unmatched'

@@ -67,6 +67,14 @@ test('a stale or overlapping write stays after later writes, and is a note once 
   assert.deepEqual(ofRefusals(it), ['note stale_forwarded', 'note writes_overlapped'])
 })
 
+test('a write that another replica still observes needs action, whatever this replica does with it', () => {
+  for (const file of [{}, { routes: [{ path: JOBS, mode: 'pass' }] }]) {
+    const [one, other] = replicas(file, OBSERVED)
+    other.record('PUT /jobs/1', 'stale', 'observed')
+    assert.deepEqual(ofRefusals(one, other), ['action stale_forwarded'])
+  }
+})
+
 test('an ambiguous write without a route needs action while no route enforces', () => {
   const files = { path: '/files/{f}' }
   for (const [file, expected] of [

@@ -20,16 +20,8 @@ import { suggestPassing } from '../../suggest/reads.ts'
 import { suggestRoutes } from '../../suggest/suggest.ts'
 import type { Overview } from '../../views.ts'
 import { ago, countOf, listFirst } from '../../words.ts'
-import { addedRoute, currentMode, worksOnAddedRoute } from '../current-route.ts'
-import {
-  isoTime,
-  isRecent,
-  lastTimes,
-  routeRecords,
-  sendersOf,
-  showExample,
-  type Evidence,
-} from '../evidence.ts'
+import { addedRoute, groupsWithModes, worksOnAddedRoute } from '../current-route.ts'
+import { isoTime, isRecent, lastTimes, sendersOf, showExample, type Evidence } from '../evidence.ts'
 import type {
   Finding,
   NoRoute,
@@ -59,10 +51,9 @@ type Alike = readonly [Judged, ...Judged[]]
 
 export function* judgeRefusals(evidence: Evidence): Iterable<Finding> {
   const passedAt = lastTimes(evidence.reports.flatMap(({ records }) => records.passed))
-  const groups = routeRecords(evidence)
-    .flatMap(({ rows }) => rows)
-    .filter(({ until }) => isRecent(until, evidence.now))
-    .flatMap((group) => judgeGroup(group, passedAt, evidence) ?? [])
+  const groups = groupsWithModes(evidence)
+    .filter(({ group }) => isRecent(group.until, evidence.now))
+    .flatMap(({ group, mode }) => judgeGroup(group, mode, passedAt, evidence) ?? [])
   const keyOf = (group: Judged) =>
     [routeKey(group), group.reason, group.handling, group.severity, group.hasRoute].join(' ')
   for (const alike of groupBy(withoutMisjudged(groups, evidence.stale), keyOf))
@@ -72,6 +63,7 @@ export function* judgeRefusals(evidence: Evidence): Iterable<Finding> {
 /** Undefined if a later write contradicts the group, or the settings now let its writes pass. */
 function judgeGroup(
   recorded: RefusalGroup,
+  mode: Mode,
   passedAt: ReadonlyMap<string, number>,
   evidence: Evidence,
 ): Judged | undefined {
@@ -84,7 +76,6 @@ function judgeGroup(
     const severity = reason === CHECK_FAILED ? 'warning' : 'note'
     return { ...recorded, hasRoute, hasPassed: false, severity }
   }
-  const mode = currentMode(recorded, evidence)
   if (mode === 'pass' && !hasUnlisted(recorded) && (handling === 'observed' || hasRoute))
     return undefined
   const group: RefusalGroup = { ...recorded, handling: mode === 'pass' ? 'passed' : 'observed' }
