@@ -5,7 +5,7 @@
  * A fact has at most 25 words, and any other text at most 30. So a new caution becomes a note, a
  * step or a case, and never one more clause.
  */
-import { showLine, type Command, type Line } from './command.ts'
+import { commandLine, showLine, type Command, type Line } from './command.ts'
 
 export interface Step {
   readonly text: string
@@ -34,6 +34,12 @@ export interface Explanation extends Procedure {
   readonly notes?: readonly string[]
   /** The fact with its remedy, for an error that a running proxy logs or sends to a client. */
   readonly oneLine?: Line
+}
+
+export function stepsInOneLine(steps: readonly Step[]): string {
+  const show = ({ text, command }: Step) =>
+    command === undefined ? text : `${text} The command is "${commandLine(command)}".`
+  return steps.map(show).join(' ')
 }
 
 /** An error that an operator can correct. Its `message` is always one line. */

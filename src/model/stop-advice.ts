@@ -2,6 +2,9 @@
 import type { Step } from '../base/explanation.ts'
 import { capitalized } from '../base/text.ts'
 
+/** The place matters, because a relative path or an environment variable may specify the store. */
+export const IN_PLACE = "in the proxy's directory and environment"
+
 export const UNDER_SYSTEMD = '(under systemd, stop fencing-proxy.socket)'
 
 /**

@@ -1,7 +1,8 @@
 import type { Overview, Problem, ScopeView } from '../explain/views.ts'
 import { diagnosisOf } from '../explain/scope/diagnosis.ts'
 import { scopeSettingsOf } from '../explain/scope/situation.ts'
-import { describeScopeStatus, explainNoMark } from '../explain/status/of-scope.ts'
+import { withCause } from '../explain/scope/unmarked.ts'
+import { describeScopeStatus } from '../explain/status/of-scope.ts'
 import { command } from '../explain/words.ts'
 import { AdviceList, Command, Earlier } from './advice.tsx'
 import { History } from './history.tsx'
@@ -22,9 +23,14 @@ interface ScopeProps {
 
 /** The diagnosis of one scope. */
 export function Scope({ found, overview, now, steps, isOld }: ScopeProps) {
-  if ('detail' in found) return <p class="verdict">{explainNoMark(found.detail, overview)}</p>
+  if ('detail' in found)
+    return (
+      <p class="verdict">
+        {found.status === 404 ? withCause(found.detail, overview) : found.detail}
+      </p>
+    )
   const settings = scopeSettingsOf(overview)
-  const { mark, verdict, lanes, advice } = diagnosisOf(found, settings, now, overview)
+  const { mark, verdict, lanes, advice } = diagnosisOf(found, settings, now)
   const all = describeScopeStatus(found, advice, overview).advice
   const remaining = remainingSteps(found.scope, all, steps)
   const ownSteps = remaining.length > 0 && (

@@ -28,7 +28,7 @@ export function stepsOf(
   const view = [selected, ...overview.busy].find((one) => one?.scope === name)
   if (view === undefined) return { general }
   const now = Date.parse(overview.now)
-  const own = diagnosisOf(view, scopeSettingsOf(overview), now, overview).advice
+  const own = diagnosisOf(view, scopeSettingsOf(overview), now).advice
   const advice = without(own, general)
   return { first: advice.length === 0 ? undefined : { scope: view.scope, advice }, general }
 }
@@ -46,15 +46,13 @@ export function remainingSteps(
 }
 
 /**
- * Removes the remedies that are already printed, each as a whole. One step with the same text or key
- * is enough for a match, because the senders and commands of a finding cover all scopes.
+ * Removes the remedies that are already printed, each as a whole. One step with the same text is
+ * enough for a match, because a finding has the commands for only one of its scopes.
  */
 function without(advice: readonly Advice[], printed: readonly Advice[]): Advice[] {
   if (advice.length === 0) return []
   const remedy = firstRemedy(advice)
-  const isPrinted = remedy.some(({ text, key }) =>
-    printed.some((step) => step.text === text || (key !== undefined && step.key === key)),
-  )
+  const isPrinted = remedy.some(({ text }) => printed.some((step) => step.text === text))
   return [...(isPrinted ? [] : remedy), ...without(advice.slice(remedy.length), printed)]
 }
 

@@ -2,7 +2,8 @@
  * Reports the routes whose writes wait after a rename, or because the route has begun to enforce.
  * Such writes have reached no scope yet.
  */
-import type { ConditionCode, Conditions } from '../model/conditions.ts'
+import type { ConditionCode } from '../model/condition-kinds.ts'
+import type { Conditions } from '../model/conditions.ts'
 import { unique } from '../base/lists.ts'
 import { mayBypass } from '../model/scope-naming.ts'
 import type { Replica } from '../core/fence/replica/replica.ts'

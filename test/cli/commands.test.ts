@@ -120,7 +120,8 @@ test('a refusal is printed with its message and a next step', async (t) => {
   const { failure, notes } = await run('show', '/jobs/18')
   assert.deepEqual(failure, {
     kind: 'failed',
-    message: 'No such scope. No mark is recorded for this scope.',
+    message:
+      'No such scope. No mark is recorded for this scope. A scope has no mark before its first owner, or after a prune.',
   })
   assert.match(notes, /^To see all scopes: fencing-proxy scopes --data /)
   const wrong = await startResponding(t, () => ({

@@ -70,7 +70,7 @@ export class LostMarksCheck {
   readonly #startedAt = Date.now()
   #isCompared = false
   /** The scopes that a known loss affects, according to the history entries from `since` on. */
-  #lost: { readonly since: number; readonly marks: LowMarks<Used> } | undefined
+  #lost: { readonly since: number; readonly marks: LowMarks } | undefined
 
   /** `name` tells apart the proxies that share a data directory. */
   constructor(dependencies: LostMarksDependencies, name: string) {
@@ -165,15 +165,10 @@ export class LostMarksCheck {
     this.#publish(await this.#lost.marks.recheck(), known.at)
   }
 
-  #listLost(since: number): LowMarks<Used> {
+  #listLost(since: number): LowMarks {
     const { store, history } = this.#dependencies
     const judgedUntil = this.#resets.judgedUntil()
-    return new LowMarks<Used>({
-      history,
-      query: { events: OF_MARKS, since },
-      expect: (entries) => usedIn(entries, judgedUntil),
-      keepLow: (used) => findTooLow(store, used),
-    })
+    return new LowMarks({ store, history, since, expect: (page) => usedIn(page, judgedUntil) })
   }
 
   #publish(lost: readonly Expected[], at: number): void {

@@ -6,7 +6,7 @@ import type { Token } from '../../model/token.ts'
 import { impliedMark } from '../../core/store/maintenance.ts'
 import { batches } from '../../core/store/pages.ts'
 import type { MarkRow, Store } from '../../core/store/store.ts'
-import type { History, HistoryEntry, HistoryQuery } from '../history/history.ts'
+import type { History, HistoryEntry } from '../history/history.ts'
 
 /** A scope, and the token that its mark must reach. */
 export interface Expected {
@@ -58,31 +58,31 @@ export async function findTooLow<T extends Expected>(
   })
 }
 
-interface Search<T> {
+interface Search {
+  readonly store: Store
   readonly history: History
-  readonly query: Required<Pick<HistoryQuery, 'events' | 'since'>>
+  /** Earlier entries do not count. */
+  readonly since: number
   /**
    * Derives the expected marks from a page of the history. It is called once for each page, newest
    * first. Pages overlap a little.
    */
-  readonly expect: (entries: readonly HistoryEntry[]) => readonly T[]
-  /** Keeps the items in whose scope an old owner's token would still pass. */
-  readonly keepLow: (expected: readonly T[]) => Promise<readonly T[]>
+  readonly expect: (entries: readonly HistoryEntry[]) => readonly Expected[]
 }
 
 /**
- * Lists the unprotected scopes of one finding. A recheck must be cheap, so only the most recently
+ * Lists the unprotected scopes after a loss of marks. A recheck must be cheap, so only the most recently
  * used are listed. When all of them are protected, the search goes further back in the history.
  */
-export class LowMarks<T> {
-  readonly #search: Search<T>
-  #listed: readonly T[] = []
+export class LowMarks {
+  readonly #search: Search
+  #listed: readonly Expected[] = []
   /** The items of the last page that have not been listed yet. */
-  #unlisted: T[] = []
+  #unlisted: Expected[] = []
   /** Where the next page ends. Undefined after the last page. */
   #before: number | undefined = Number.MAX_SAFE_INTEGER
 
-  constructor(search: Search<T>) {
+  constructor(search: Search) {
     this.#search = search
   }
 
@@ -90,9 +90,9 @@ export class LowMarks<T> {
    * Returns the listed scopes that are still unprotected. The result is empty only if the search
    * finds no more. Rejects if the store or the history fails, and can then be called again.
    */
-  async recheck(): Promise<readonly T[]> {
+  async recheck(): Promise<readonly Expected[]> {
     for (;;) {
-      this.#listed = await this.#search.keepLow(this.#listed)
+      this.#listed = await findTooLow(this.#search.store, this.#listed)
       if (this.#listed.length > 0) return this.#listed
       if (this.#unlisted.length > 0) this.#listed = this.#unlisted.splice(0, COMPARED_SCOPES)
       else if (this.#before !== undefined) await this.#readPage(this.#before)
@@ -101,8 +101,8 @@ export class LowMarks<T> {
   }
 
   async #readPage(before: number): Promise<void> {
-    const { history, query, expect } = this.#search
-    const page = await history.find({ ...query, before, limit: HISTORY_PAGE })
+    const { history, since, expect } = this.#search
+    const page = await history.find({ events: OF_MARKS, since, before, limit: HISTORY_PAGE })
     this.#unlisted = [...expect(page)]
     this.#before = nextPageBefore(page, before)
   }

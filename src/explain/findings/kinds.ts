@@ -27,7 +27,7 @@ export interface Kind<Of = Finding> {
   readonly judgedBy: 'replica' | 'status'
   /**
    * How much of the finding `show` prints, if it concerns the scope. With `statement`, the scope's
-   * own advice, if any, replaces the finding's remedy.
+   * own advice, if any, replaces the finding's remedy, unless the scope has had such refusals.
    */
   readonly inShow: 'nothing' | 'statement' | 'all'
   describe(finding: Of, overview: Overview, now: number): Described

@@ -11,12 +11,7 @@ export interface Advice extends Step, Procedure {
   readonly isNextStep?: true
   /** Set if the advice is to do nothing. Leave it out next to other advice that needs action. */
   readonly isNothing?: true
-  /** Equal for the same step of the same cause on one route, however it names the senders. */
-  readonly key?: string
 }
-
-/** Follows a reference to the notes. The forms that print all notes leave it out. */
-export const IN_FULL_STATUS = ' in status --verbose'
 
 export function nothing(why: string): Advice {
   return { text: 'Nothing.', why, isNothing: true }

@@ -6,12 +6,12 @@
 import { mayRejectHost } from '../../http/headers.ts'
 import type { Overview } from '../views.ts'
 import { command, listFirst, readable } from '../words.ts'
-import { IN_FULL_STATUS, inSequence, type Advice } from './advice.ts'
+import { inSequence, type Advice } from './advice.ts'
 import { fileWithRoutes, nameHeaders, runCommand } from './commands.ts'
 import type { Case, Step } from '../../base/explanation.ts'
 import { copyCases, WHY_NO_COPY, type CopyKind } from '../../model/copy-advice.ts'
 import { noStoreCases, WHY_NO_STORE } from '../../model/no-store-advice.ts'
-import { keepStopped, STOP_PROXIES } from '../../model/stop-advice.ts'
+import { IN_PLACE, keepStopped, STOP_PROXIES } from '../../model/stop-advice.ts'
 
 /**
  * What is known about the affected writes. `route` and `scope` are exact. The other strings are
@@ -65,7 +65,7 @@ export function remedyFor(cause: string, context: Context = {}): Advice[] {
     leases,
     upstream,
   }
-  return remedy(values).map((step, i) => ({ ...step, key: `${cause} ${i} ${route ?? ''}` }))
+  return remedy(values)
 }
 
 function causeOfStatus(status: number): string {
@@ -146,7 +146,7 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
   ],
   unmatched: ({ who }) => [
     {
-      text: `If the writes of ${who} are yours, correct their URL, or add a route: see "Notes"${IN_FULL_STATUS}. ${KEEP_SCOPES}`,
+      text: `If the writes of ${who} are yours, correct their URL, or add a route: see "Notes" in status --verbose. ${KEEP_SCOPES}`,
     },
   ],
   repeated: ({ who }) => [
@@ -202,12 +202,6 @@ const OF_API: Readonly<Record<string, Remedy>> = {
       command: { name: 'history', rest: '--event outcome_unknown' },
     },
   ],
-  outcome_unknown: ({ who }) => [
-    {
-      text: `Check what became of the writes of ${who} that timed out.`,
-      why: "The API may apply a write after its timeout, even after a newer owner's write.",
-    },
-  ],
   rejected: ({ upstream }) => {
     const host = URL.canParse(upstream) ? new URL(upstream).host : ''
     const example = host === '' ? '' : `, such as ${readable(host, 100)}`
@@ -237,13 +231,10 @@ const STORE_IS_CURRENT: Case = {
 }
 
 const OF_MARKS: Readonly<Record<string, Remedy>> = {
-  landed_late: ({ scope }) => [
+  landed_late: () => [
     {
       text: 'Check the data that the old owners wrote to: they may have replaced newer data.',
-      command:
-        scope === ''
-          ? { name: 'history', rest: '--event stale_write,write' }
-          : command('history', scope),
+      command: { name: 'history', rest: '--event stale_write,write' },
     },
   ],
   incomplete_resource: ({ request }) => [
@@ -357,47 +348,11 @@ const OF_PROXY: Readonly<Record<string, Remedy>> = {
     },
   ],
   delay: () => [{ text: 'Look again in a minute.', why: 'If this goes on, it needs action.' }],
-  // These three are codes of conditions.
-  storeFileChanged: () =>
-    inSequence([
-      {
-        text: `Do not restart the proxy yet. Pause the workers, and save the marks. Run both commands ${IN_PLACE}. If ${RESCUED} exists, use a new name in both.`,
-        command: { name: 'backup', rest: RESCUED },
-      },
-      {
-        text: 'If a file was overwritten in place, or status reports lost marks, give restore --generation N in place of --current. N must be above the generation of every token so far.',
-      },
-      {
-        text: `Only if the backup has succeeded, stop the proxy, and ${keepStopped('it')}. Restore the marks. Only if the restore has succeeded, start the proxy.`,
-        command: { name: 'restore', rest: `${RESCUED} --current` },
-      },
-    ]),
-  reloadFailed: () => [
-    {
-      text: 'Correct the configuration, and reload. Until then, the proxy cannot start again.',
-      command: { name: 'reload' },
-    },
-  ],
-  configChanged: () => [
-    {
-      text: 'If the file has errors, correct them first. Then reload, or undo the change.',
-      command: { name: 'reload' },
-    },
-  ],
 }
 
-const REMEDIES: ReadonlyMap<string, Remedy> = new Map(
+export const REMEDIES: ReadonlyMap<string, Remedy> = new Map(
   [OF_CLIENTS, OF_API, OF_MARKS, OF_PROXY].flatMap((table) => Object.entries(table)),
 )
-
-export function hasRemedy(cause: string): boolean {
-  return REMEDIES.has(cause)
-}
-
-/** The place matters, because a relative path or an environment variable may specify the store. */
-const IN_PLACE = "in the proxy's directory and environment"
-
-const RESCUED = 'rescued-marks.db'
 
 /**
  * `If 10.0.0.1 still sends`. A refusal is listed for 26 hours, so its sender may have been

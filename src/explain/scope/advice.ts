@@ -1,13 +1,16 @@
 /**
- * What an operator can do about one scope. Nothing here is about the state of the deployment, such
- * as a route's mode or an API that is down: a scope's history cannot tell whether that still holds.
+ * What an operator can do about the present state of one scope. The findings judge its refusals,
+ * and `../status/of-scope.ts` adds their remedies.
  */
-import { groupBy } from '../../base/lists.ts'
+import type { HistoryEntry, HistoryEvent } from '../../evidence/history/history.ts'
 import { adviseOnSettle } from '../../model/settle-advice.ts'
+import { parseToken } from '../../model/token.ts'
 import { nothing, type Advice } from '../remedies/advice.ts'
-import type { Overview } from '../views.ts'
+import { remedyFor } from '../remedies/remedies.ts'
 import { HOUR, command, duration, readable, timeLeft } from '../words.ts'
-import { adviseOnWrites } from './refusals.ts'
+import { nounOf, wasLetThrough } from './entries.ts'
+import { isOutlier } from './high-mark.ts'
+import { sendersOf, wasResumed } from './owners.ts'
 import {
   isUnowned,
   settleMsOf,
@@ -22,33 +25,61 @@ import { urgencyOf, waitOf } from './urgency.ts'
  * All advice that applies to a scope. The list is never empty. "Nothing." appears at most once, as
  * the first item, and only if no topic needs action.
  */
-export function adviceOn(situation: Situation, overview?: Overview): Advice[] {
-  // A topic that needs no action begins with "Nothing.", which an optional step may follow.
-  const topics = [
-    onPresentState(situation),
-    ...adviseOnWrites(situation, overview),
-    onGaps(situation),
-  ].filter((topic) => topic.length > 0)
-  const [first = onCalm(situation)] = topics.flat()
-  const actions = topics.flat().filter(({ isNothing }) => isNothing !== true)
-  const distinct = groupBy(actions, ({ text }) => text).map(([advice]) => advice)
-  return topics.every(([advice]) => advice?.isNothing) ? [first, ...distinct] : distinct
+export function adviceOn(situation: Situation): Advice[] {
+  const present = onPresentState(situation)
+  const actions = [...onMark(situation), ...onHistory(situation)]
+  // If the present state needs no action, it begins with "Nothing.", which an optional step may follow.
+  if (actions.length > 0) return [...present.filter(({ isNothing }) => !isNothing), ...actions]
+  return present.length > 0 ? present : [onCalm(situation)]
+}
+
+function onMark(situation: Situation): Advice[] {
+  const { view, settings, highMark, lacksGeneration } = situation
+  const stale = lately(situation, 'stale_write')
+  // One such token is no finding yet, but `status` sends the reader here to check the mark.
+  const isFarBelow = ({ token = '' }: HistoryEntry) =>
+    isOutlier(parseToken(view.mark), parseToken(token))
+  // With leases, the next lease request gets a token above the mark.
+  const isExternal = settings.leases !== true && view.raisedBy?.holder === undefined
+  if (highMark !== undefined || (isExternal && !wasResumed(view) && stale.some(isFarBelow)))
+    return remedyFor('mark_too_high', { scope: view.scope })
+  const isWanted = lacksGeneration || stale.length > 0
+  if (!isExternal || !isWanted || !isUnowned(situation, view.mark)) return []
+  return remedyFor('locked_out', { who: sendersOf(stale), mark: readable(view.mark) })
+}
+
+/** What only the scope's own history shows. */
+function onHistory(situation: Situation): Advice[] {
+  const others = lately(situation, 'write_refused').filter(({ result }) => result === 'other_scope')
+  const hasTimedOut = lately(situation, 'outcome_unknown').some(
+    ({ result }) => result === 'timeout',
+  )
+  const hasGaps = lately(situation, 'left_out').length > 0 || situation.view.trouble !== undefined
+  return [
+    ...(hasTimedOut ? remedyFor('timed_out') : []),
+    ...(others.length > 0 ? remedyFor('other_scope', { who: sendersOf(others) }) : []),
+    ...(hasGaps ? [INCOMPLETE] : []),
+  ]
+}
+
+const INCOMPLETE: Advice = {
+  text: 'Do not rely on this view alone.',
+  why: 'Writes and refusals may be missing from it. Check the proxy log.',
 }
 
 function onCalm(situation: Situation): Advice {
   const { mark } = situation.view
   if (isUnowned(situation, mark))
     return nothing(`The next owner needs the token ${readable(mark)} or a higher one.`)
-  return nothing('Nobody waits.')
+  const refused = lately(situation, 'stale_write').filter((entry) => !wasLetThrough(entry))
+  if (refused.length === 0) return nothing('Nobody waits.')
+  return nothing(`The fence did its work: it kept stale ${nounOf(refused)}s from the API.`)
 }
 
-function onGaps({ view, now }: Situation): Advice[] {
-  const isCut = view.history.some(
-    ({ event, until }) => event === 'left_out' && now - Date.parse(until) < HOUR,
+function lately({ view, now }: Situation, wanted: HistoryEvent): HistoryEntry[] {
+  return view.history.filter(
+    ({ event, until }) => event === wanted && now - Date.parse(until) < HOUR,
   )
-  if (!isCut && view.trouble === undefined) return []
-  const why = 'Writes and refusals may be missing from it. Check the proxy log.'
-  return [{ text: 'Do not rely on this view alone.', why }]
 }
 
 function onPresentState(situation: Situation): Advice[] {

@@ -6,7 +6,7 @@
  * Past events are only drawn (`lanes.ts`) and listed (`history-lines.ts`).
  */
 import type { Advice } from '../remedies/advice.ts'
-import type { Overview, ScopeView } from '../views.ts'
+import type { ScopeView } from '../views.ts'
 import type { RichText } from '../words.ts'
 import { adviceOn } from './advice.ts'
 import { lanesOf, type Lane } from './lanes.ts'
@@ -25,21 +25,13 @@ export interface Diagnosis {
   readonly advice: readonly Advice[]
 }
 
-/**
- * `now` must come from the same clock as the times in `view`. With an `overview`, the remedies fit
- * the deployment.
- */
-export function diagnosisOf(
-  view: ScopeView,
-  settings: ScopeSettings,
-  now: number,
-  overview?: Overview,
-): Diagnosis {
+/** `now` must come from the same clock as the times in `view`. */
+export function diagnosisOf(view: ScopeView, settings: ScopeSettings, now: number): Diagnosis {
   const situation = situationOf(view, settings, now)
   return {
     mark: describeMark(view, now),
     verdict: verdictOf(situation),
     lanes: lanesOf(situation),
-    advice: adviceOn(situation, overview),
+    advice: adviceOn(situation),
   }
 }

@@ -69,6 +69,18 @@ export function causeOf({ event, result = 'refused' }: HistoryEntry): string | u
 }
 
 /**
+ * Causes that do not show a client's mistake. A stale token may belong to a former owner. The other
+ * causes lie in the store, the API or the network.
+ */
+const NO_MISTAKES = ['stale', 'busy', 'unavailable', 'unreachable', 'incomplete', 'unbuffered']
+
+/** Whether these writes were refused, or would have been, because of their client. */
+export function isMistake(entry: HistoryEntry): boolean {
+  const cause = causeOf(entry)
+  return cause !== undefined && !NO_MISTAKES.includes(cause)
+}
+
+/**
  * Says under which settings these forwarded writes would be refused. Some writes pass on an
  * enforcing route too, if a setting asks for that.
  */

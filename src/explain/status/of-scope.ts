@@ -1,7 +1,10 @@
 /** The findings that concern one scope, for `show` and the page. */
+import { NIGHTLY_MS } from '../../base/duration.ts'
+import type { HistoryEntry } from '../../evidence/history/history.ts'
+import type { Finding } from '../findings/finding.ts'
 import { kindOf } from '../findings/kinds.ts'
-import { reportsLostMarks } from '../findings/topics/marks.ts'
 import type { Advice } from '../remedies/advice.ts'
+import { causeOf, isMistake, isOverlapped, isRead, wasLetThrough } from '../scope/entries.ts'
 import type { Overview, ScopeView } from '../views.ts'
 import { adviceOn, describeAll, withoutRepetitions, type Statement } from './status.ts'
 
@@ -21,6 +24,9 @@ export function describeScopeStatus(
   const isObserved = overview.routes.some(
     ({ route, mode }) => mode === 'observe' && routes.has(route),
   )
+  const now = Date.parse(overview.now)
+  const recent = history.filter(({ until }) => now - Date.parse(until) < NIGHTLY_MS)
+  const isHere = (finding: Finding) => recent.some((entry) => reports(finding, entry))
   const findings = withoutRepetitions(overview).filter((finding) => {
     const { inShow } = kindOf(finding)
     if (inShow === 'nothing') return false
@@ -32,12 +38,14 @@ export function describeScopeStatus(
     }
     if ('name' in finding && finding.name !== undefined)
       return history.some(({ scope }) => scope === finding.name)
-    if (finding.severity === 'note' && inShow === 'statement') return false
+    if (finding.severity === 'note' && inShow === 'statement') return isHere(finding)
     if ('route' in finding) return routes.has(finding.route)
     return finding.severity !== 'note'
   })
   const hasOwnSteps = own.some(({ isNothing }) => !isNothing)
-  const others = findings.filter((finding) => kindOf(finding).inShow === 'all' || !hasOwnSteps)
+  const others = findings.filter(
+    (finding) => kindOf(finding).inShow === 'all' || isHere(finding) || !hasOwnSteps,
+  )
   const advice = adviceOn(others, overview)
   return {
     statements: describeAll(findings, overview),
@@ -45,11 +53,12 @@ export function describeScopeStatus(
   }
 }
 
-/** The usual causes, in the proxy's response for a scope without a mark. */
-export const NO_OWNER_OR_PRUNED = 'It has had no owner, or was pruned'
-
-/** Corrects the `detail` of that response while the store may have lost the scope's mark. */
-export function explainNoMark(detail: string, { findings }: Overview): string {
-  if (!findings.some(reportsLostMarks)) return detail
-  return detail.replace(NO_OWNER_OR_PRUNED, 'The store may have lost it')
+/** Whether the finding is about refusals or late writes like these. */
+function reports(finding: Finding, entry: HistoryEntry): boolean {
+  if (!('reason' in finding) || !('route' in finding) || finding.route !== entry.route) return false
+  if (finding.kind === 'writes_overlapped') return isOverlapped(entry)
+  if (finding.reason !== causeOf(entry)) return false
+  if (finding.kind === 'stale_forwarded') return wasLetThrough(entry) && !isRead(entry)
+  // Such a note would only distract from the state of the scope.
+  return finding.severity !== 'note' || isMistake(entry)
 }

@@ -6,7 +6,7 @@ import { groupBy } from '../../base/lists.ts'
 import type { Finding, Severity } from '../findings/finding.ts'
 import { kindOf } from '../findings/kinds.ts'
 import type { Described } from '../findings/wording.ts'
-import { firstRemedy, IN_FULL_STATUS, type Advice } from '../remedies/advice.ts'
+import { firstRemedy, type Advice } from '../remedies/advice.ts'
 import type { Overview } from '../views.ts'
 import { counted, type RichText } from '../words.ts'
 import { describeBasis, describeHealth, describeLostWork, type Headline } from './headline.ts'
@@ -58,7 +58,7 @@ export function describeStatus(overview: Overview, linksScopes = false): Status 
     routes: describeRoutes(overview.routes, FULL, now),
     names: describeNames(overview.names ?? [], FULL, now),
     notes: describeAll(notes, overview),
-    advice: advice.map((step) => ({ ...step, text: step.text.replace(IN_FULL_STATUS, '') })),
+    advice,
   }
 }
 

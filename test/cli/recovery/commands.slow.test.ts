@@ -244,7 +244,10 @@ for (const isBack of [true, false]) {
 test('while marks are lost, show does not say that a scope without a mark has had no owner', async (t) => {
   const { it, file, putBack } = await onWrongStore(t)
   const show = async (scope: string) => (await command(['show', scope, '--config', file])).failure
-  assert.match((await show('/jobs/17'))?.message ?? '', /scope\. The store may have lost it; /)
+  assert.match(
+    (await show('/jobs/17'))?.message ?? '',
+    /scope\. The store may have lost the mark\. /,
+  )
   await it.stop()
   putBack()
   await it.start()

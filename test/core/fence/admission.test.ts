@@ -106,7 +106,8 @@ test('each scope shows the write, and where it waits', async (t) => {
   await raised(1)
   const settings = settingsOf(config)
   const situation = async (scope: string) => situationOf(await view(scope), settings, Date.now())
-  assert.equal(adviceOn(await situation('/jobs/1'))[0]?.command, 'fencing-proxy show /jobs/2')
+  const [step] = adviceOn(await situation('/jobs/1'))
+  assert.deepEqual(step?.command, { name: 'show', rest: '/jobs/2' })
   assert.equal((await situation('/jobs/2')).blocker?.is, 'writes')
   await end()
   await both

@@ -8,7 +8,9 @@ import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { commandLine } from '../../../src/base/command.ts'
 import type { FileSettings } from '../../../src/config/config.ts'
-import { hasRemedy, remedyFor } from '../../../src/explain/remedies/remedies.ts'
+import { CONDITIONS, remedyOf } from '../../../src/model/condition-kinds.ts'
+import type { Advice } from '../../../src/explain/remedies/advice.ts'
+import { REMEDIES, remedyFor } from '../../../src/explain/remedies/remedies.ts'
 import type { Overview } from '../../../src/explain/views.ts'
 import { quoted } from '../../../src/base/shell.ts'
 import { openFile } from '../../../src/stores/sqlite/file.ts'
@@ -62,7 +64,10 @@ function commandsOf(cause: string): string[] {
   const launch = { run: ['fencing-proxy', 'run', '--url', 'URL'], tokenHeader: 'Fencing-Token' }
   const overview = { launch, routes: [{ route: '/**', declare: ['a'] }] } as unknown as Overview
   return ['', 'a']
-    .flatMap((scope) => remedyFor(cause, { scope, route: '/**', overview }))
+    .flatMap(
+      (scope): readonly Advice[] =>
+        remedyOf(cause) ?? remedyFor(cause, { scope, route: '/**', overview }),
+    )
     .flatMap(({ command, steps = [], cases = [] }) => [
       command,
       ...[...steps, ...cases.flatMap((each) => each.steps)].map((step) => step.command),
@@ -376,8 +381,7 @@ staging(
 )
 
 test('every command of the advice is staged', async () => {
-  const table = await readFile('src/explain/remedies/remedies.ts', 'utf8')
-  const causes = (table.match(/(?<=^ {2}'?)[\w-]+(?='?:)/gm) ?? []).filter(hasRemedy)
+  const causes = [...REMEDIES.keys(), ...Object.keys(CONDITIONS)]
   assert.deepEqual(
     new Set(causes.filter((cause) => commandsOf(cause).length > 0)),
     new Set(STAGED.flatMap((staged) => staged.causes ?? [])),
@@ -385,6 +389,6 @@ test('every command of the advice is staged', async () => {
 
   const files = filesIn('src/explain', '.ts').filter((file) => !file.includes('/remedies/'))
   const sources = await Promise.all(files.map((file) => readFile(file, 'utf8')))
-  const names = sources.join().match(/(?<=\bcommand(?:\(['`]|: ['`]fencing-proxy ))\w+/g) ?? []
+  const names = sources.join().match(/(?<=\bcommand(?:\(['`]|: \{ name: '))\w+/g) ?? []
   assert.deepEqual(new Set(names), new Set(STAGED.flatMap(({ others = [] }) => others)))
 })

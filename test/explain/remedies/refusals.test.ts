@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { nameReason } from '../../../src/explain/findings/wording.ts'
 import { isRefusal } from '../../../src/evidence/records/result.ts'
-import { hasRemedy } from '../../../src/explain/remedies/remedies.ts'
+import { REMEDIES } from '../../../src/explain/remedies/remedies.ts'
 import { REFUSALS } from '../../../src/http/problems.ts'
 
 const refusals = Object.keys(REFUSALS).filter(isRefusal)
@@ -14,7 +14,7 @@ test('each refusal has a wording in src/explain/findings/wording.ts', () => {
 })
 
 test('each refusal has a remedy in src/explain/remedies/remedies.ts', () => {
-  const withoutRemedy = refusals.filter((refusal) => !hasRemedy(refusal))
+  const withoutRemedy = refusals.filter((refusal) => !REMEDIES.has(refusal))
   // The client only has to send such a write again, and the response says so.
   assert.deepEqual(withoutRemedy, ['incomplete'])
 })

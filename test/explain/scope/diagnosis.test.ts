@@ -95,7 +95,7 @@ describe('a lease', () => {
       'worker-x holds it for another 21 h 57 min, until 01:10 UTC tomorrow, but has not been heard from for 2 h.',
     )
     const { advice, lanes } = diagnose(SILENT)
-    assert.equal(advice[0]?.command, `fencing-proxy release /jobs/204 ${SILENT.mark}`)
+    assert.deepEqual(advice[0]?.command, { name: 'release', rest: `/jobs/204 ${SILENT.mark}` })
     assert.equal(advice[0].text, 'If worker-x is dead, end its lease.')
     assert.deepEqual(
       lanes.at(0)?.spans.map(({ is }) => is),

@@ -1,4 +1,4 @@
-/** How a diagnosis lists writes that were refused, forwarded without a fence or timed out, and what it advises. */
+/** How a diagnosis lists writes that were refused or forwarded without a fence, and what it advises. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { diagnosisOf } from '../../../src/explain/scope/diagnosis.ts'
@@ -7,16 +7,7 @@ import { remedyFor } from '../../../src/explain/remedies/remedies.ts'
 import type { ScopeView } from '../../../src/explain/views.ts'
 import { historyTable } from '../../../src/cli/output/history.ts'
 import type { HistoryEntry } from '../../../src/evidence/history/history.ts'
-import {
-  BLOCKED,
-  LATE,
-  NOW,
-  QUIET,
-  SETTINGS,
-  SETTLING,
-  entry,
-  iso,
-} from '../../support/explain/fixtures.ts'
+import { LATE, NOW, QUIET, SETTINGS, entry, iso } from '../../support/explain/fixtures.ts'
 
 const OWNED = { ...QUIET, scope: '/jobs/5', mark: '2', raisedAt: iso('03:00'), history: [] }
 
@@ -65,24 +56,6 @@ for (const forwarded of FORWARDED) {
 
 const STALE = { event: 'stale_write', token: '1', mark: '2' } as const
 
-for (const [cause, noted] of [
-  ['missing', { event: 'write_refused', result: 'missing' }],
-  ['malformed', { event: 'write_refused', result: 'malformed' }],
-  ['malformed', { event: 'write_refused', result: 'malformed', token: '1700000000' }],
-  ['unissued', { event: 'unissued_write', token: '99' }],
-  ['unissued', { event: 'unissued_write', result: 'observed' }],
-  ['constructor', { event: 'write_refused', result: 'constructor' }],
-  ['landed_late', { ...STALE, result: 'observed' }],
-  ['landed_late', { event: 'write', result: 'overlapped', token: '1' }],
-  ['stale', { ...STALE, count: 900, until: '03:12:39' }],
-] as const) {
-  test(`${JSON.stringify(noted)} gets the remedy for ${cause}`, () => {
-    const { steps, isNothing } = diagnose([sent(noted)])
-    assert.deepEqual(steps, stepsFor(cause).slice(0, cause === 'missing' ? 2 : 1))
-    assert.equal(isNothing, false)
-  })
-}
-
 test('a refused stale write shows the fence at work, unless the mark cannot be from its counter', () => {
   for (const { advice } of [diagnose([sent(STALE)]), diagnose(LATE.history, LATE)]) {
     assert.deepEqual(advice, [
@@ -94,33 +67,9 @@ test('a refused stale write shows the fence at work, unless the mark cannot be f
   assert.deepEqual(steps, stepsFor('mark_too_high'))
 })
 
-test('a write that timed out may land after that of a newer owner', () => {
-  const timeout = sent({ event: 'outcome_unknown', result: 'timeout', token: '12' })
-  for (const view of [{ ...OWNED, mark: '13' }, SETTLING]) {
-    const { advice, isNothing } = diagnose([timeout], view)
-    assert.match(advice.join(), /10\.1\.4\.9 that timed out.*even after a newer owner's write/)
-    assert.equal(isNothing, false)
-  }
-})
-
-test('a blocked scope also gets advice on its refusals', () => {
-  const missing = sent({ event: 'write_refused', result: 'missing' })
-  const { advice } = diagnose([missing, ...BLOCKED.history], BLOCKED)
-  assert.match(advice.join(), /^Wait .*If 10\.1\.4\.9 still sends no token/)
-})
-
-test('a refused late write does not hide one that was forwarded', () => {
-  const history = [entry('03:11:00', STALE), sent({ ...STALE, result: 'observed' })]
-  assert.deepEqual(diagnose(history).steps, stepsFor('landed_late'))
-})
-
-test('any number of senders and reasons makes short advice', () => {
-  const history = Array.from({ length: 150 }, (_, i) =>
-    sent({ event: 'write_refused', result: `reason ${i % 50}`, remote: `10.0.0.${i}` }),
-  )
-  const { advice } = diagnose(history)
-  assert.match(advice.join(), /10\.0\.0\.0 and two others/)
-  assert.ok(advice.length < 10)
+test('a write that timed out may have been applied', () => {
+  const timeout = sent({ event: 'outcome_unknown', result: 'timeout', token: '1' })
+  assert.deepEqual(diagnose([timeout]).steps, stepsFor('timed_out'))
 })
 
 test('"Nothing" is flagged, said once, and not said of a history with gaps', () => {

@@ -35,7 +35,10 @@ test(
     for (const each of await cases.all())
       assert.equal(await each.locator('ol').getAttribute('start'), '3')
     const verdict = await page.locator('article .verdict').textContent()
-    assert.match(verdict ?? '', /^No mark is recorded for this scope\. The store may have lost it;/)
+    assert.match(
+      verdict ?? '',
+      /^The store may have lost the mark\. No mark is recorded for this scope;/,
+    )
     assert.deepEqual(await barriers(page), [])
     await page.setViewportSize(PHONE)
     assert.deepEqual(await barriers(page), [])

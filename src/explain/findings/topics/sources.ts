@@ -4,7 +4,9 @@
  */
 import { unique } from '../../../base/lists.ts'
 import { LASTING_MS, type TroubleCode } from '../../../evidence/trouble.ts'
-import { hasRemedy, remedyFor } from '../../remedies/remedies.ts'
+import { remedyOf } from '../../../model/condition-kinds.ts'
+import { inSequence } from '../../remedies/advice.ts'
+import { remedyFor } from '../../remedies/remedies.ts'
 import { differingSettings } from '../../routes/fencing-settings.ts'
 import { UNKNOWN_ADDRESS, type Overview } from '../../views.ts'
 import { listFirst, readable, sentence, timeLeft, zonedTime } from '../../words.ts'
@@ -260,25 +262,18 @@ const MAX_LENGTH = 700
  * Uses the texts that the replica has sent with the condition, so it also describes conditions that
  * this version does not know.
  */
-export function describeCondition(
-  finding: LastingCondition,
-  overview: Overview,
-  now: number,
-): Described {
+export function describeCondition(finding: LastingCondition, _: Overview, now: number): Described {
   const { event, code, summary, cause, remedy, command, since, replica } = finding
   const text = atReplica(finding) + readable(cause, MAX_ERROR_LENGTH)
   // A setting or a path at the start keeps its case.
   const isName = event === 'config_warning' || /^\S*[A-Z.[/:-]/.test(text)
-  // The commands in the table of remedies act on the responding replica, so they do not suit the
-  // condition of another one.
-  const hasSteps = replica === undefined && hasRemedy(code)
+  // A printed command acts on the responding replica, so it does not suit the condition of another.
+  const steps = replica === undefined ? remedyOf(code) : undefined
   return {
     title: readable(summary, MAX_LENGTH),
     text: isName ? text.replace(/\.?$/, '.') : sentence(text),
     detail: `The log has ${readable(event)}, since ${zonedTime(Date.parse(since), now)}.`,
-    advice: hasSteps
-      ? remedyFor(code, { overview })
-      : [{ text: readable(remedy, MAX_LENGTH), command }],
+    advice: inSequence(steps ?? [{ text: readable(remedy, MAX_LENGTH), command }]),
   }
 }
 
