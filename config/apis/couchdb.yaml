@@ -1,4 +1,16 @@
-# CouchDB's API. See docs/routes/apis/couchdb.md.
+# CouchDB's API. See docs/routes/apis.md.
+#
+# Revisions alone do not stop a stale worker, because it can read the newest revision and write again.
+#
+# - A worker must hold every document that its bulk call or replication writes. The holder of any document may change
+#   design documents and indexes.
+# - Make the whole database one scope if workers cannot list what they write, or if ids have ambiguous characters or
+#   come from untrusted input.
+# - Writes to _local pass without a token. On pouchdb-server, the body of such a write can name any document, and so
+#   change it unfenced. To prevent that, remove missingToken, and replicate with checkpoint: 'target'.
+# - _replicate and _replicator have no route, because the server's own writes would not be fenced.
+# - COPY gets 400, because its Destination is not a path.
+# - After a write with batch=ok, or another 202, new owners wait for up to a minute, unless you set `settle`.
 upstream:
   url: http://127.0.0.1:5984
 leases: {} # The proxy issues the tokens, and refuses all others.

@@ -1,4 +1,4 @@
-# A GraphQL endpoint. See docs/routes/apis/graphql.md.
+# A GraphQL endpoint. See docs/routes/apis.md.
 upstream:
   url: http://127.0.0.1:4000
 leases: {} # The proxy issues the tokens, and refuses all others.

@@ -1,4 +1,9 @@
-# InfluxDB 1.x. Each database has one owner. See docs/routes/apis/influxdb.md.
+# InfluxDB 1.x. Each database has one owner. See docs/routes/apis.md.
+#
+# A measurement would be too narrow a scope, because DELETE and DROP SERIES select by query, across measurements.
+#
+# - A worker must hold every database that its statement changes, including the target of SELECT INTO.
+# - Continuous queries and retention policies run inside the server, unfenced.
 upstream:
   url: http://127.0.0.1:8086
 leases: {} # The proxy issues the tokens, and refuses all others.

@@ -1,4 +1,11 @@
-# Meilisearch. Each index has one owner. See docs/routes/apis/meilisearch.md.
+# Meilisearch. Each index has one owner. See docs/routes/apis.md.
+#
+# A document would be too narrow a scope, because documents can be deleted by filter.
+#
+# - The next owner waits for `settle` after the last 202, even if the task has finished, so keep one lease for many
+#   writes. With a `settle` above 60s, give the client the takeoverTimeout that `fencing-proxy check` prints.
+# - For swapIndexes, a worker must hold both indexes.
+# - When you cancel or delete tasks, restrict the call to the indexes that you hold, with indexUids.
 upstream:
   url: http://127.0.0.1:7700
 leases: {} # The proxy issues the tokens, and refuses all others.

@@ -1,4 +1,9 @@
-# Supervisor's XML-RPC interface. See docs/routes/apis/xml-rpc.md.
+# Supervisor's XML-RPC interface. See docs/routes/apis.md.
+#
+# - For system.multicall, a worker must hold the group of every call in it.
+# - "stop all", "update", "reload" and "shutdown" can change any group. For these, either hold every group, or replace
+#   `declare` and `segments` with `scope: /supervisor`.
+# - Keep wait=True. Otherwise Supervisor responds before the process has started or stopped.
 upstream:
   url: http://127.0.0.1:9001
 leases: {} # The proxy issues the tokens, and refuses all others.

@@ -36,7 +36,7 @@ const FILES = {
   'dist/cli.js': '',
   'dist/client/client.js': '',
   'dist/sbom.cdx.json': '',
-  'docs/README.md': '',
+  'docs/runbook.md': '',
 }
 
 const folder = await temporaryFolder({ after })

@@ -10,9 +10,7 @@ const VERSIONS =
 
 test('charts, samples and pages name the version in package.json', () => {
   const [release] = version().split('-')
-  const files = [...filesIn('deploy', '.yaml'), ...PAGES].filter(
-    (file) => !file.startsWith('docs/upgrade/'),
-  )
+  const files = [...filesIn('deploy', '.yaml'), ...PAGES]
   const named = files.flatMap((file) =>
     captures(read(file), VERSIONS).map((found) => ({ file, found })),
   )

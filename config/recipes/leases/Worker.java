@@ -1,6 +1,26 @@
 // A lease from fencing-proxy, and an example that writes under it.
 //
 // Copy this file and replace the method `work`, or run the example with: java Worker.java
+//
+// Hold a lease with `try (var lease = Lease.acquire(…))`, and pass a key if the proxy has `clients`. Send requests
+// with lease.newRequest and lease.send. Other work learns of a loss from lease.check() or lease.onLost(). Each
+// response is held in memory. A release waits for only 3 seconds, and the lease then expires.
+//
+// Keep the two system properties that the example sets, or Java repeats a read whose connection breaks. They apply to
+// every HttpClient in the program: others then return a redirect instead of following it, and a login with an
+// Authenticator fails with "Too many retries".
+//
+// Uploads:
+// - Lease.fileBody(path), like every body of known length, is sent again after a restart of the proxy. So the
+//   supplier of a stream with a length must open a new stream each time.
+// - A stream without a length is sent only once, and chunked. Some APIs, such as Django on gunicorn, read a chunked
+//   body as empty, and still respond 200.
+// - An upload that a stopping proxy refuses can fail with a broken pipe or "header parser received no bytes", above
+//   all if it has over 1 MB. It is then not sent again.
+// - If a body is longer than its length, the API may get a complete request although the call fails. Send a part with
+//   BodyPublishers.ofByteArray.
+// - The checksum of a gzip file or a zip member is verified only at its end, and never in a zip file system. So the
+//   API can get damaged bytes, even without an error, unless you extract the member with ZipInputStream first.
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;

@@ -1,6 +1,21 @@
 // A lease from fencing-proxy, and an example that writes under it.
 //
 // Copy this file and replace the example at its end, or run it with: go run worker.go
+//
+// Hold a lease with Acquire, or with AcquireWithKey if the proxy has `clients`, and defer lease.Release(). Send
+// requests with lease.NewRequest and lease.Do. Other work learns of a loss from lease.Err() or lease.Context(). A
+// release waits for only 3 seconds, and the lease then expires.
+//
+// An *os.File, or another file of up to 1 MiB, is sent from its position, with its length, and again after a restart
+// of the proxy. Do closes it, so open it again for each part. Any other file is a stream, so pass a large one from
+// embed.FS as a *bytes.Reader. A stream is sent only once, and chunked unless you give its length. Some APIs, such as
+// Django on gunicorn, read a chunked body as empty, and still respond 200. If you replace req.Body with a stream, set
+// req.GetBody to nil, or a second attempt sends the earlier body.
+//
+// With a Content-Length, only that part of a regular file is sent. If a stream is longer than its length, the API may
+// get a complete request although Do fails, so use io.LimitReader. The checksum of a gzip file or a zip member is
+// verified only at its end, and never for a part. So the API can get damaged bytes, even without an error, unless you
+// extract the member to a file first.
 package main
 
 import (

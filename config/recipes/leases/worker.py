@@ -1,6 +1,22 @@
 """A lease from fencing-proxy, and an example that writes under it.
 
 Copy this file and import Lease, or run the example with: python3 worker.py
+
+Hold a lease with `with Lease(…) as lease`, and send requests with lease.request, which raises LeaseError once the
+lease is lost. Other work learns of a loss from lease.check(), or from the event lease.lost. If the proxy has
+`clients`, pass key=…. Each response is held in memory. A release waits for only 3 seconds, and the lease then
+expires.
+
+Uploads:
+- An open file is sent from its position, with its length, and again after a restart of the proxy. A file in text mode
+  is sent in its encoding, with the newlines that read() returns, so open it with "rb" to send the exact bytes.
+- A decoded file above 1 MiB, such as text or gzip.open(), is first copied to TMPDIR. If the copy does not fit, the
+  request fails with OSError. If no copy can be created, or you have given a Content-Length and the file can seek, it
+  is sent as a stream, with a warning.
+- A pipe or another stream is sent only once, and chunked unless you give its length. Some APIs, such as Django on
+  gunicorn, read a chunked body as empty, and still respond 200.
+- With a Content-Length, only that part of a plain binary file is sent. Seek before each part, because an exception
+  can leave the position after it. Any other body that is too long raises ValueError.
 """
 
 import codecs

@@ -5,6 +5,10 @@
 # above that of every earlier owner. The lock-delay is a guess at how long an old owner may still write. Behind a
 # fence, it can be 0. Restoring a snapshot into a running cluster does not lower the index.
 #
+# Keep the number for as long as you hold the lock, because the index rises whenever you write the key. If you read it
+# with a GET instead, use it only if Session in the same response is yours. Do not use LockIndex, which starts again
+# when the key is deleted.
+#
 # https://developer.hashicorp.com/consul/docs/automate/session
 # https://developer.hashicorp.com/consul/api-docs/txn
 # https://github.com/hashicorp/consul/blob/main/agent/consul/state/kvs.go

@@ -8,6 +8,14 @@
 # The owner is the key with the lowest create_revision under the lock's name, so this number orders the owners. It
 # counts all changes of the cluster, and survives restarts and the deletion of keys.
 #
+# In Go, take Election.Rev(), or the CreateRevision of Mutex.Key(). Read it once, right after Campaign or Lock has
+# succeeded. A program that has lost the lock creates a new key to wait again, whose number would lock the owner out.
+# If the key is missing, the lock is already lost. Do not use `version`, which starts at 1 with each key, or a lease
+# ID, which has no order.
+#
+# Restore etcd with `etcdutl snapshot restore --bump-revision N --mark-compacted`, where N exceeds the number of
+# revisions since the snapshot.
+#
 # https://pkg.go.dev/go.etcd.io/etcd/client/v3/concurrency
 
 hold=$(dirname "$0")/hold.sh

@@ -3,6 +3,14 @@
 #   renew    Extends the lock. It prints something if the lock is still this worker's, and nothing if it is lost.
 #            It fails if the service does not respond within a few seconds.
 #   release  Gives the lock up, if it is still this worker's.
+#
+# The script exits with the code of `work`. If the lock is lost, it sends SIGTERM to `work`, and SIGKILL 5 seconds
+# later. If it cannot renew the lock, it sends both in the last 3 seconds of the TTL. It then exits with 76. A SIGTERM
+# or Ctrl-C for the script reaches `work` as SIGTERM, and the lock is renewed while `work` cleans up.
+#
+# `work` must be a program. It runs in a session of its own, which needs Linux and setsid, and the lock is held until
+# its whole process group has ended. Except with etcd, it can read its standard input. It has no /dev/tty for password
+# prompts, and Ctrl-Z does not pause it.
 
 # The seconds for which a lock lasts without a renewal.
 TTL=10

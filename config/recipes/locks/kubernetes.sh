@@ -11,6 +11,16 @@
 # Up to 1.34, resourceVersion was documented as opaque, but it has always been a decimal number from etcd or kine.
 # From 1.35 on, this is promised.
 #
+# Each renewal raises the resourceVersion, so a renewed Lease no longer shows its holder's token. Log the token,
+# because a prune needs it. Do not use leaseTransitions, which does not rise when the same identity comes back, and
+# starts again with a deleted Lease.
+#
+# Leader election in client-go does not return the number:
+# - Get the Lease in OnStartedLeading, and use its resourceVersion if holderIdentity is yours. Make a random identity
+#   each time a process starts. The Pod's name and UID are not enough, because they survive a container's restart.
+# - At the first 409 from the fence, cancel the election's context, or exit. A paused leader can lose its Lease and
+#   take it back, which client-go does not report, and its token then stays stale.
+#
 # https://www.kubernetes.dev/resources/keps/5504/
 # https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions
 

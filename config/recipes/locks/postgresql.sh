@@ -4,6 +4,10 @@
 # The row lock of the update orders the owners. If the row changed while the update waited for that lock, PostgreSQL
 # computes the number again.
 #
+# Use the number only after the commit, and leave synchronous_commit on, because an uncommitted number can be issued
+# again after a crash. The sequence must ascend, without CYCLE, and with CACHE 1. Do not use transaction ids: a
+# transaction gets its id before it waits for the lock, so the later owner may have the lower one.
+#
 # https://www.postgresql.org/docs/current/sql-createsequence.html
 # https://www.postgresql.org/docs/current/logical-replication-restrictions.html
 

@@ -4,6 +4,11 @@
 # The czxid is the id of the transaction that created the znode. It is one 64-bit number, made of an epoch and a
 # counter, and it rises over the whole ensemble.
 #
+# With a library, take the czxid of the znode that won you the lock, not of its parent. Read it once each time you win
+# the lock, and treat a missing znode as a lost lock. In kazoo, that znode is the child lock.node of lock.path. For
+# Curator, see curator.jsh. Do not use the suffix of a sequential znode, which wraps at 32 bits, and starts again when
+# the parent is recreated.
+#
 # https://zookeeper.apache.org/doc/current/zookeeperProgrammers.html
 # https://github.com/apache/zookeeper/pull/421
 # https://github.com/python-zk/kazoo/issues/606

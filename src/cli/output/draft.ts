@@ -13,7 +13,7 @@ const GUIDE = `# Decide each REVIEW, then run: fencing-proxy check --config THIS
 #
 # - The first route that matches wins. A write without a route is refused.
 # - A GET needs no token, and can be sent twice. If one writes, add a last route for its path, with
-#   methods: [GET] and the scope of the data that it changes. See docs/routes/writes-by-get.md.
+#   methods: [GET] and the scope of the data that it changes. See docs/routes/routes.md#writes-by-get.
 # - With declare, the client names the scopes that it writes in the header Fencing-Token-Scope.
 # - Each resource must have one name. Restrict a {name} that takes both an id and an alias with
 #   segments, and set caseInsensitive if the API ignores case.`

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { test } from 'node:test'
 import { routesOf } from '../../../src/cli/output/check.ts'
 import { hiddenRoutes } from '../../../src/explain/routes/warnings.ts'
@@ -115,8 +115,7 @@ for (const name of ['express', 'rails', 'django', 'flask', 'spring']) {
   })
 }
 
-test('each is listed on their page', () => {
-  const page = readFileSync('docs/routes/routes.md', 'utf8')
+test('each sample has a test', () => {
   const files = readdirSync('config/frameworks').filter((name) => name.endsWith('.yaml'))
   assert.deepEqual(
     files.sort(),
@@ -124,5 +123,4 @@ test('each is listed on their page', () => {
       .map((name) => `${name}.yaml`)
       .sort(),
   )
-  for (const name of files) assert.ok(page.includes(`](../../config/frameworks/${name})`), name)
 })

@@ -38,7 +38,7 @@ test('the commands for names and for paths both add --leases, until a write has 
 })
 
 test("the manual's file for such a writer lets only its request pass", async (t) => {
-  const manual = readFileSync('docs/routes/declared-scopes.md', 'utf8')
+  const manual = readFileSync('docs/routes/routes.md', 'utf8')
   const [, file = ''] = /## Writers that need no fence\n.*?```yaml\n(.*?)```/s.exec(manual) ?? []
   const { upstream, ...settings } = parse(file) as { upstream: string }
   assert.match(upstream, /^http:/)

@@ -54,7 +54,7 @@ test('the CouchDB recipe', async (t) => {
   )
   const { connect } = await importSource<{ connect: (holder: Holder, name: string) => Database }>(
     t,
-    recipeFor(fence, 'couchdb'),
+    recipeFor(fence, 'couchdb.mjs'),
   )
   let databases = 0
   const newDatabase = () => new PouchDB(`${upstream}/other-${++databases}`)

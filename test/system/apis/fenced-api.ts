@@ -7,7 +7,6 @@ import type { FileSettings } from '../../../src/config/config.ts'
 import { read } from '../../support/docs/pages.ts'
 import { readMetric } from '../../support/harness.ts'
 import { startProgram, type Started } from '../../support/program.ts'
-import { readRecipe } from '../../support/docs/recipe.ts'
 
 /** What a recipe needs of a lease. */
 export interface Holder {
@@ -37,8 +36,9 @@ export async function startFence(
   return { url, program, leases: new FencingClient(url) }
 }
 
-export function recipeFor({ url }: Fence, name: string): string {
-  return readRecipe(name).replace('http://127.0.0.1:8080', url)
+/** A worker of config/apis, pointed at the fence. */
+export function recipeFor({ url }: Fence, file: string): string {
+  return read(`config/apis/${file}`).replace('http://127.0.0.1:8080', url)
 }
 
 /** Passes the scopes from one worker to the next. The first keeps its headers, as a paused worker does. */

@@ -33,7 +33,7 @@ test('the GraphQL recipe', async (t) => {
   const fence = await startFence(t, url, readSample('graphql'))
   const { connect } = await importSource<Pick<Api<Client>, 'connect'>>(
     t,
-    recipeFor(fence, 'graphql'),
+    recipeFor(fence, 'graphql.mjs'),
   )
   const api: Api<Client> = {
     fence,

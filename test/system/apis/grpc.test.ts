@@ -181,7 +181,7 @@ async function start(t: TestContext, settings: FileSettings, handlers: Record<st
   const isReady = () => request(upstream, {}).then(Boolean, () => false)
   const args = ['-f', path.resolve('config/apis/grpc-haproxy.cfg')]
   await startDaemon(t, HAPROXY, args, isReady, { env })
-  const recipe = recipeFor(fence, 'grpc')
+  const recipe = recipeFor(fence, 'grpc.mjs')
     .replace('jobs.proto', proto)
     .replace('127.0.0.1:50051', env.GRPC_CLIENTS)
   const metric = (name: string) => readMetric(fence.program.adminPort, name)

@@ -43,7 +43,7 @@ test('the InfluxDB recipe', { skip: lacking(['/usr/bin/influxd'], 'influxdb') },
   const fence = await startFence(t, upstream, sample)
   const { connect } = await importSource<{ connect: (holder: Holder, database: string) => Influx }>(
     t,
-    recipeFor(fence, 'influxdb'),
+    recipeFor(fence, 'influxdb.mjs'),
   )
   const api: Api<Influx> = {
     fence,

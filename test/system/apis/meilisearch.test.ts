@@ -49,7 +49,7 @@ test('the Meilisearch recipe', { skip: lackingTools(() => provide('meilisearch')
   const fence = await startFence(t, upstream, { ...sample, fence: { settle: '100ms' } })
   const { connect } = await importSource<Pick<Api<Meilisearch>, 'connect'>>(
     t,
-    recipeFor(fence, 'meilisearch'),
+    recipeFor(fence, 'meilisearch.mjs'),
   )
   const api: Api<Meilisearch> = {
     fence,
@@ -101,7 +101,7 @@ test('the Meilisearch recipe', { skip: lackingTools(() => provide('meilisearch')
       const fence = await startFence(t, upstream, sample)
       const { connect } = await importSource<Pick<Api<Meilisearch>, 'connect'>>(
         t,
-        recipeFor(fence, 'meilisearch'),
+        recipeFor(fence, 'meilisearch.mjs'),
       )
       const scope = '/indexes/films'
       await fence.leases.withLease({ scope }, async (lease) => {

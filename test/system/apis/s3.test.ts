@@ -105,7 +105,7 @@ test('the S3 recipe', { skip: lackingTools(() => provide('weed')) }, async (t) =
   )
   const direct = new sdk.S3({ endpoint: upstream, forcePathStyle: true })
   await direct.createBucket({ Bucket: 'reports' })
-  const { connect } = await importSource<Recipe>(t, recipeFor(fence, 's3'))
+  const { connect } = await importSource<Recipe>(t, recipeFor(fence, 's3.mjs'))
   const report = { Bucket: 'reports', Key: '17/Acme Inc./r.pdf' }
   assert.equal(await download(direct, report), 'done')
 
@@ -198,7 +198,7 @@ test('the S3 recipe', { skip: lackingTools(() => provide('weed')) }, async (t) =
   })
 
   await t.test('a signed token needs forwardToken: verbatim', async (t) => {
-    const signing = recipeFor(fence, 's3').replace("'deserialize'", "'build'")
+    const signing = recipeFor(fence, 's3.mjs').replace("'deserialize'", "'build'")
     await assert.rejects(importSource(t, signing), { name: 'SignatureDoesNotMatch' })
     await fence.program.reload({
       routes: sample.routes.map((route) => ({ ...route, forwardToken: 'verbatim' })),

@@ -11,7 +11,7 @@ import { SECRET } from './servers.ts'
 const HOME = '/usr/share/tomcat10'
 const MANAGER = '/usr/share/tomcat10-admin/manager'
 
-export const LOGIN = `deployer:${SECRET}`
+const LOGIN = `deployer:${SECRET}`
 export const AUTHORIZED = { Authorization: `Basic ${btoa(LOGIN)}` }
 
 export const lackingTomcat = () =>

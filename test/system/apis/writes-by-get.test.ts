@@ -1,25 +1,17 @@
-/** Follows the page about writes by GET on a real Tomcat, and shows each of its pitfalls. */
+/** Tries the samples for writes by GET on a real Tomcat, and shows each of their pitfalls. */
 import assert from 'node:assert/strict'
-import { symlink, writeFile } from 'node:fs/promises'
-import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { parse } from 'yaml'
 import type { FileSettings } from '../../../src/config/config.ts'
 import { read, samplesOf } from '../../support/docs/pages.ts'
-import { assertSteps } from '../../docs/transcript.ts'
-import { CLI } from '../../support/built.ts'
-import { freePort } from '../../support/free-port.ts'
-import { request, startUpstream, temporaryFolder, type Ask } from '../../support/harness.ts'
-import { lacking } from '../../support/needs.ts'
+import { request, startUpstream, type Ask } from '../../support/harness.ts'
 import { startProgram } from '../../support/program.ts'
-import { ends, execLast, startScript, waitFor } from '../recipes/script.ts'
-import { AUTHORIZED, lackingTomcat, LOGIN, startTomcat } from './tomcat.ts'
+import { AUTHORIZED, lackingTomcat, startTomcat } from './tomcat.ts'
 
-const SAMPLES = new Map(samplesOf(read('docs/routes/writes-by-get.md')))
-const sample = (name: string) => SAMPLES.get(name) ?? assert.fail(`the page has no ${name}`)
-
-const BY_PATH = sample('tomcat.yaml')
-const BY_QUERY = BY_PATH + sample('query-route')
+const BY_PATH =
+  new Map(samplesOf(read('docs/routes/routes.md'))).get('tomcat.yaml') ??
+  assert.fail('the page lacks the sample')
+const BY_QUERY = read('config/apis/tomcat.yaml')
 const routesOf = (file: string) => (parse(file) as FileSettings).routes ?? []
 
 /** A ZIP file without entries. */
@@ -41,32 +33,13 @@ function send(port: number, target: string, ask: Ask = {}) {
   return request(port, { ...ask, path: target, headers })
 }
 
-/** Starts the proxy with the page's command. `follow` runs a block of the page, and compares the output. */
-async function serve(t: TestContext, tomcat: number, file: string, flags = '') {
-  const folder = await temporaryFolder(t)
-  const port = await freePort()
-  const local = (text: string) =>
-    text.replace(/127\.0\.0\.1:(8080|9000)/g, (_, n) => `127.0.0.1:${n === '8080' ? port : tomcat}`)
-  await symlink(CLI, path.join(folder, 'fencing-proxy'))
-  await writeFile(path.join(folder, 'tomcat.yaml'), local(file))
-  await writeFile(path.join(folder, 'shop.war'), EMPTY_WAR)
-  const start = (command: string, env: NodeJS.ProcessEnv) =>
-    startScript(t, ['bash', '-c', command], folder, env)
-  const proxy = start(`${execLast(sample('serve'))} ${flags}`, {
-    FENCING_PROXY_LISTEN: `127.0.0.1:${port}`,
-    FENCING_PROXY_ADMIN: '127.0.0.1:0',
-  })
-  await waitFor('the proxy starts', () => proxy.output.includes('"started"'), { proxy })
-  const follow = (name: string) =>
-    assertSteps(local(sample(name)), async (command) => {
-      const script = start(`exec 2>&1; ${command}`, { LOGIN })
-      await ends(script)
-      return script.output
-    })
-  return { port, follow }
-}
+const deploy = (port: number) =>
+  send(port, '/manager/text/deploy?path=/shop', { method: 'PUT', token: 42, body: EMPTY_WAR })
 
-const skip = lackingTomcat() || lacking(['/usr/bin/curl'], 'curl')
+const serve = (t: TestContext, tomcat: number, file: string) =>
+  startProgram(t, `http://127.0.0.1:${tomcat}`, { settings: { routes: routesOf(file) } })
+
+const skip = lackingTomcat()
 
 test('the recipe for writes by GET, on Tomcat', { skip }, async (t) => {
   const tomcat = await startTomcat(t)
@@ -75,14 +48,8 @@ test('the recipe for writes by GET, on Tomcat', { skip }, async (t) => {
   await t.test(
     'without a GET route, a stale GET is refused, but a GET needs no token',
     async (t) => {
-      const { port } = await serve(
-        t,
-        tomcat,
-        BY_PATH.replace(/^routes:[^]*/m, ''),
-        '--declare deploy',
-      )
-      const upload = { method: 'PUT', token: 42, body: EMPTY_WAR }
-      await send(port, '/manager/text/deploy?path=/shop', upload)
+      const { port } = await serve(t, tomcat, 'routes: [{ path: /**, declare: [deploy] }]')
+      await deploy(port)
       assert.equal(await isDeployed(), true)
       assert.equal((await send(port, UNDEPLOY, { token: 41 })).status, 409)
       assert.equal(await isDeployed(), true)
@@ -92,8 +59,11 @@ test('the recipe for writes by GET, on Tomcat', { skip }, async (t) => {
   )
 
   await t.test('with the action in the path, only the owner can undeploy', async (t) => {
-    const { port, follow } = await serve(t, tomcat, BY_PATH)
-    await follow('path')
+    const { port } = await serve(t, tomcat, BY_PATH)
+    assert.match((await deploy(port)).body, /^OK/)
+    assert.equal((await send(port, UNDEPLOY, { token: 41 })).status, 409)
+    assert.equal((await send(port, UNDEPLOY)).status, 428)
+    assert.match((await send(port, '/manager/text/list')).body, /\/shop:running/)
     assert.equal((await send(port, UNDEPLOY, { method: 'HEAD', token: 41 })).status, 409)
     // Other spellings of the path must not count as reads.
     for (const spelling of [
@@ -116,9 +86,13 @@ test('the recipe for writes by GET, on Tomcat', { skip }, async (t) => {
   })
 
   await t.test('with the action in the query, only a GET can write without a token', async (t) => {
-    const { port, follow } = await serve(t, tomcat, BY_QUERY)
-    await follow('query')
-    await send(port, `/manager/jmxproxy/?set=${AUTO_DEPLOY}&val=true`)
+    const { port } = await serve(t, tomcat, BY_QUERY)
+    const set = (value: boolean, ask: Ask = {}) =>
+      send(port, `/manager/jmxproxy/?set=${AUTO_DEPLOY}&val=${value}`, ask)
+    assert.match((await set(false, { token: 42 })).body, /^OK/)
+    assert.equal((await set(true, { token: 41 })).status, 409)
+    assert.match((await send(port, `/manager/jmxproxy/?get=${AUTO_DEPLOY}`)).body, /= false/)
+    await set(true)
     const { body } = await send(tomcat, `/manager/jmxproxy/?get=${AUTO_DEPLOY}`)
     assert.match(body, /autoDeploy = true/)
     for (const ask of [{ method: 'POST' }, { headers: WEBSOCKET }])
@@ -128,7 +102,7 @@ test('the recipe for writes by GET, on Tomcat', { skip }, async (t) => {
 
 test('a POST or a WebSocket that matches the route for the query needs no token', async (t) => {
   const api = await startUpstream(t)
-  const [route] = routesOf(`routes:\n${sample('query-route')}`)
+  const route = routesOf(BY_QUERY).at(-1)
   assert.ok(route)
   const routes = [{ ...route, methods: ['GET', 'POST'] }, ...routesOf(BY_PATH)]
   const { port } = await startProgram(t, api.url, { settings: { routes } })

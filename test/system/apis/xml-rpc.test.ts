@@ -23,14 +23,14 @@ type Rpc = (call: string) => Promise<string>
 test('the XML-RPC recipe', { skip: lacking(['/usr/bin/supervisord'], 'supervisor') }, async (t) => {
   const upstream = await startSupervisor(t)
   const fence = await startFence(t, upstream, readSample('supervisor'))
-  const command = recipeFor(fence, 'supervisorctl').replace('fencing-proxy', '"$0" "$1"')
+  const command = recipeFor(fence, 'supervisorctl.sh').replace('fencing-proxy', '"$0" "$1"')
   const shell = (line: string) => run('sh', '-c', line, process.execPath, CLI)
   const connect = ({ headers }: Holder): Rpc => {
     const { 'Fencing-Token-Scope': scope = '', 'Fencing-Token': token } = headers
     const server =
       token === undefined ? `ServerProxy("${fence.url}/RPC2")` : `connect("${scope}", "${token}")`
     return (call) =>
-      run('python3', '-c', `${recipeFor(fence, 'xml-rpc')}\nprint(${server}.${call})`)
+      run('python3', '-c', `${recipeFor(fence, 'supervisor.py')}\nprint(${server}.${call})`)
   }
   const api: Api<Rpc> = {
     fence,

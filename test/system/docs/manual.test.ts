@@ -80,8 +80,6 @@ async function follow(t: TestContext, page: string, env: NodeJS.ProcessEnv = {})
 
 for (const page of [
   'docs/routes/apis.md',
-  'docs/routes/declared-scopes.md',
-  'docs/routes/openapi.md',
   'docs/routes/routes.md',
   'docs/start/adoption.md',
   'docs/workers/client.md',

@@ -107,10 +107,9 @@ test("the README's commands work from top to bottom, on one store", async (t) =>
 })
 
 test('with a scope from the path, one header is enough', async (t) => {
-  const [, scope = '', declare = '', write = ''] =
-    /`(--scope .*?)` in place of `(.*?)`[^`]*`(curl .*?)`/.exec(read('README.md')) ??
-    assert.fail('the README lacks the example')
-  const { port } = await start(t, START.replace(declare, scope))
+  const [scope = ''] = captures(read('README.md'), /`(--scope .*?)`/g)
+  const write = "curl -d done -H 'Fencing-Token: 42' http://127.0.0.1:8080/jobs/17"
+  const { port } = await start(t, START.replace('--declare demo', scope))
   assert.match(await ask(write, port), ACCEPTED)
   assert.match(await ask(write.replace('42', '41'), port), STALE)
 })

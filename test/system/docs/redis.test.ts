@@ -1,14 +1,14 @@
-/** Follows the manual's steps for Redis's append-only file, on a server that has data. */
+/** Follows the recipe's steps for Redis's append-only file, on a server that has data. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { assertSteps } from '../../docs/transcript.ts'
 import { startDaemon } from '../../support/daemon.ts'
-import { captures, read } from '../../support/docs/pages.ts'
+import { captures } from '../../support/docs/pages.ts'
 import { freePort } from '../../support/free-port.ts'
 import { temporaryFolder, until } from '../../support/harness.ts'
-import { PAGE } from '../recipes/lock-script.ts'
+import { commentsOf } from '../recipes/lock-script.ts'
 import { lackingService, serviceOf } from '../recipes/lock-service.ts'
 
 const skip = lackingService(serviceOf('redis'))
@@ -61,17 +61,17 @@ test('a Redis that only restarts with appendonly loses its keys', { skip }, asyn
   assert.equal(await redis.keysAfterRestart(), 0)
 })
 
-test("after the manual's steps, Redis restarts with its keys", { skip }, async (t) => {
-  const [, text = ''] = read(PAGE).split('### Redis\n')
-  for (const setting of SETTINGS) assert.ok(text.includes(`\`${setting}\``), setting)
-  const [turnOn = '', check = ''] = captures(text, /^ *```console\n(.*?)^ *```$/gms)
+test("after the recipe's steps, Redis restarts with its keys", { skip }, async (t) => {
+  const [turnOn = '', check = '', sync = ''] = captures(
+    commentsOf('redis'),
+    /((?:^ +\$ .*\n(?: {5}\w.*\n)+)+)/gm,
+  )
   const redis = await startRedis(t)
   await assertSteps(turnOn, redis.run)
   await until(() => fulfils(assertSteps(check, redis.run)), 'Redis has written its file')
   // With `always`, Redis can exit if the first rewrite fills its disk.
   assert.equal(await redis.ask('CONFIG GET appendfsync'), 'appendfsync\neverysec\n')
-  const [sync = ''] = captures(text, /^3\. .*?`(redis-cli [^`]+)`/gm)
-  assert.equal(await redis.run(sync), 'OK\n')
+  await assertSteps(sync, redis.run)
   for (const [name = '', value = ''] of SETTINGS.map((setting) => setting.split(' ')))
     assert.equal(await redis.ask(`CONFIG GET ${name}`), `${name}\n${value}\n`)
   assert.equal(await redis.keysAfterRestart(), 1)

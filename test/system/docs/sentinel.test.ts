@@ -1,4 +1,4 @@
-/** Follows the manual's steps for a failover with Redis Sentinel, after the replicas have missed a lock. */
+/** Follows the recipe's steps for a failover with Redis Sentinel, after the replicas have missed a lock. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { appendFile, readFile, writeFile } from 'node:fs/promises'
@@ -6,11 +6,11 @@ import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { startDaemon } from '../../support/daemon.ts'
-import { captures, read } from '../../support/docs/pages.ts'
+import { captures } from '../../support/docs/pages.ts'
 import { freePort } from '../../support/free-port.ts'
 import { startProxy, startUpstream, temporaryFolder, until } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
-import { generationFile, PAGE, start, WAIT } from '../recipes/lock-script.ts'
+import { commentsOf, generationFile, PAGE, start, WAIT } from '../recipes/lock-script.ts'
 import { lackingService, serviceOf } from '../recipes/lock-service.ts'
 import { fails, recipeOn, succeeds, type Change } from '../recipes/script.ts'
 import { accepts } from '../recipes/services.ts'
@@ -20,9 +20,7 @@ const skip = lackingService(serviceOf('redis'))
 /** Sentinel acts on no failure for 30 seconds after its process has been delayed. */
 const LIMIT_MS = 120_000
 
-const [, TEXT = ''] = read(PAGE).split('\nWith Sentinel, ')
-const TURN_OFF = captures(TEXT.slice(0, TEXT.indexOf('\n')), /`([^`]+)`/g)
-const [, PROMOTION = '', RETURN = ''] = captures(TEXT, /^\d\. (.*)$/gm)
+const TURN_OFF = captures(commentsOf('redis'), /^ +(CONFIG .*)$/gm)
 
 type Server = Awaited<ReturnType<typeof startServer>>
 
@@ -103,20 +101,17 @@ test('after the steps for Sentinel, no two owners have one token', { skip }, asy
 
   // Step 2
   const [next] = replicas
-  const [priority = ''] = captures(PROMOTION, /priority to (\d+)/g)
-  const [failOver = ''] = captures(PROMOTION, /Repeat `([^`]+)`/g)
-  assert.equal(await next.ask(`CONFIG SET replica-priority ${priority}`), 'OK\n')
+  assert.equal(await next.ask('CONFIG SET replica-priority 100'), 'OK\n')
   const isPromoted = async () => {
-    await sentinel.ask(failOver.replace('NAME', 'locks'))
+    await sentinel.ask('SENTINEL FAILOVER locks')
     return (await next.ask('ROLE')).startsWith('master')
   }
   await until(isPromoted, 'the replica is the primary', LIMIT_MS)
-  if (PROMOTION.includes('first two commands on it again')) await turnFailoverOff(next)
+  await turnFailoverOff(next)
   await sentinel.says('SENTINEL GET-MASTER-ADDR-BY-NAME locks', `\n${next.port}\n`)
 
   // Step 3
-  if (RETURN.includes('only with `replicaof` in its file'))
-    await appendFile(primary.file, `replicaof 127.0.0.1 ${next.port}\n`)
+  await appendFile(primary.file, `replicaof 127.0.0.1 ${next.port}\n`)
   await primary.start()
   await primary.says('PING', 'PONG')
   await fails(await startWorker(primary, 'second'), /READONLY/)

@@ -5,9 +5,8 @@ import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { startProxy, startUpstream, temporaryFolder, write } from '../../support/harness.ts'
 import { lacking } from '../../support/needs.ts'
-import { PAGE } from './lock-script.ts'
 import { lackingService, serviceOf, startService } from './lock-service.ts'
-import { recipeOn, startScript, succeeds, type Change } from './script.ts'
+import { recipeFile, startScript, succeeds, type Change } from './script.ts'
 
 const CURATOR = '/usr/share/java/curator-recipes.jar'
 
@@ -80,7 +79,7 @@ const program = (recipe: string) => `
 async function elect(t: TestContext, env: NodeJS.ProcessEnv, ...changes: Change[]) {
   const pause: Change = ['latch.await();', 'latch.await(); pause.call();']
   const folder = await temporaryFolder(t)
-  const { text } = recipeOn(PAGE, 'curator', [pause, ...changes])
+  const text = recipeFile('locks/curator.jsh', [pause, ...changes])
   const source = program(text).replaceAll('/job-17', `/${path.basename(folder)}`)
   await writeFile(path.join(folder, 'Election.java'), source)
   const java = ['java', '-cp', CURATOR, 'Election.java']

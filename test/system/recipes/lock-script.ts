@@ -3,11 +3,17 @@ import assert from 'node:assert/strict'
 import { symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { TestContext } from 'node:test'
+import { captures } from '../../support/docs/pages.ts'
 import { provide } from '../../support/tools.ts'
 import { temporaryFolder } from '../../support/harness.ts'
 import { fails, recipeFile, startScript, waitFor, type Change, type Script } from './script.ts'
 
 export const PAGE = 'docs/workers/token-sources.md'
+
+/** The text of a lock script's comments. */
+export function commentsOf(recipe: string): string {
+  return captures(recipeFile(`locks/${recipe}.sh`), /^# (.*)$/gm).join('\n')
+}
 
 /** Waits for `go`, so that a test can act at this point of a script. */
 export const WAIT = 'echo waiting; until [ -e go ]; do /bin/sleep 0.1; done'

@@ -1,4 +1,4 @@
-/** "The worker contract" in docs/reference/leases.md, for each worker that we ship. */
+/** "The worker contract" in docs/workers/leases.md, for each worker that we ship. */
 import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'

@@ -3,7 +3,7 @@
  * the first attempt is accepted, a stopping proxy refuses it, or the lease has already ended. With
  * an ended lease, every call must fail and send nothing. worker-cells.ts makes the calls.
  *
- * "Uploading files" in docs/reference/leases.md describes these results. Change both together.
+ * The first comment of each worker describes these results. Change both together.
  */
 import { gzipSync } from 'node:zlib'
 import {

@@ -31,7 +31,7 @@ const execute = promisify(execFile)
 function sample(name: string): string {
   return (
     captures(
-      read('docs/workers/run.md') + read('docs/reference/run.md'),
+      read('docs/workers/run.md'),
       new RegExp(`^\`\`\`\\w+ sample=${name}\\n(.*?)^\`\`\`$`, 'gms'),
     )[0] ?? assert.fail(name)
   )
@@ -178,8 +178,8 @@ describe('the cron job for several machines, during its sleep', { skip, concurre
 
 test('a program gets the host and the port apart, or a login in its URL', { skip }, async (t) => {
   const { url, upstream } = await startFence(t)
-  const table = section('docs/reference/run.md', 'An address or a login instead of the URL')
-  const [, host, port, login = ''] = captures(table, /`("[^`]+")`/g)
+  const text = section('docs/workers/run.md', 'The local URL')
+  const [host, port, login = ''] = captures(text, /`("[^`]+")`/g)
   const job = await prepareJob(t)
   for (const target of [`${host}:${port}`, login]) {
     const script = sample('address')

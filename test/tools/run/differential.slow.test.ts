@@ -1,11 +1,10 @@
-/** Runs each script under `env` and under `run`. The two may differ only as the table in the manual says. */
+/** Runs each script under `env` and under `run`. The two may differ only as `run --help` and the manual say. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { symlinkSync } from 'node:fs'
 import { text } from 'node:stream/consumers'
 import { describe, test, type TestContext } from 'node:test'
-import { captures, read } from '../../support/docs/pages.ts'
 import { CLI } from '../../support/built.ts'
 import { temporaryFolder } from '../../support/harness.ts'
 import { SCOPE, startFence } from './wrapper.ts'
@@ -53,7 +52,7 @@ const SAME: Record<string, string> = {
   'nohup inside': `$W nohup bash -c 'touch ready; await go; echo survived' & await ready; kill -HUP $!; touch go; wait $!; echo $?`,
 }
 
-/** By their row in the manual: the script, its output under `env`, and its output under `run`. */
+/** For each difference: the script, its output under `env`, and its output under `run`. */
 const DIFFERENT: Record<string, readonly [string, string, string]> = {
   'Leftover processes': [`$W bash -c '(await go; echo late) &'; touch go`, 'late', ''],
   'Death by a signal': [`ended $W sh -c 'kill $$'`, 'SIGTERM', '143'],
@@ -116,10 +115,5 @@ describe(
     for (const [name, [script, ...expected]] of Object.entries(DIFFERENT)) {
       test(`differs: ${name}`, async (t) => assert.deepEqual(await runBoth(t, script), expected))
     }
-
-    test('the manual lists exactly these differences', () => {
-      const [, table = ''] = read('docs/reference/run.md').split('| Difference |')
-      assert.deepEqual(captures(table, /^\| (.+?) \|/gm), Object.keys(DIFFERENT))
-    })
   },
 )
