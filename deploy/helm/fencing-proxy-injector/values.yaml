@@ -1,3 +1,8 @@
+# One release for the cluster. Do not make it a dependency of an API's chart, because the injector skips the Pods in
+# its own namespace. With Argo CD, sync it before any workload that asks for a fence.
+# On AKS, which changes the webhooks' namespaceSelector, Helm 4 needs --force-conflicts to upgrade or roll back. That
+# also overwrites your manual changes. This was simulated, and not tested on AKS.
+
 # false installs nothing. It is for the condition in a parent chart.
 # enabled: true
 

@@ -45,10 +45,13 @@ export function section(page: string, heading: string): string {
   )
 }
 
-/** The code blocks that are marked `sample=NAME`, in their order. */
+/** The code blocks that are marked `sample=NAME`, in their order, without the indentation of a list item. */
 export function samplesOf(text: string): [name: string, block: string][] {
-  const matches = text.matchAll(/^```\w+ sample=(\S+)\n(.*?)^```$/gms)
-  return Array.from(matches, ([, name = '', block = '']) => [name, block])
+  const matches = text.matchAll(/^( *)```\w+ sample=(\S+)\n(.*?)^\1```$/gms)
+  return Array.from(matches, ([, indent = '', name = '', block = '']) => [
+    name,
+    block.replace(new RegExp(`^${indent}`, 'gm'), ''),
+  ])
 }
 
 /** Each code span in the first column of the tables, with the second column of its row. */

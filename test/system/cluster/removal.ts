@@ -7,9 +7,12 @@ import { NODE, type Cluster } from './installation.ts'
 
 const SAMPLES = { 'annotated-deployment': 3, 'annotated-sqlite': 1 }
 
-/** Takes the first step of "Removal" in the manual, while the injector still runs. */
+/** Takes the first step of the removal in the manual, while the injector still runs. */
 export async function testRemoval(t: TestContext, cluster: Cluster): Promise<void> {
-  const labels = captures(section('docs/deploy/injector.md', 'Removal'), /the label `([^`]+)`/g)
+  const labels = captures(
+    section('docs/deploy/kubernetes.md', 'The injector'),
+    /the label `([^`]+)`/g,
+  )
   const removing = (keys: string[]) => Object.fromEntries(keys.map((key) => [key, null]))
 
   for (const [sample, replicas] of Object.entries(SAMPLES)) {

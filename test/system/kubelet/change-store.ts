@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { captures, read, samplesOf } from '../../support/docs/pages.ts'
+import { captures, read, section } from '../../support/docs/pages.ts'
 import { temporaryFolder, type Lifetime } from '../../support/harness.ts'
 import { DATABASE, type Cluster } from './cluster.ts'
 import { createVolume } from './sqlite.ts'
@@ -11,7 +11,7 @@ import { testWith } from './suite.ts'
 import { eventually } from './waiting.ts'
 import { deploy, newJob, readSample, type Workload } from './workload.ts'
 
-const [, GUIDE = ''] = read('docs/deploy/kubernetes.md').split('### Changing the store\n')
+const GUIDE = section('docs/deploy/kubernetes.md', 'Changing the store')
 const RECOVERY = read('docs/operate/recovery.md')
 
 const SAMPLE = 'annotated-sqlite.yaml'
@@ -46,7 +46,7 @@ export function testChangeOfStore(cluster: () => Promise<Cluster>): void {
       await type(scale)
       await eventually(async () => (await workload.pods()).length === 0, 'the Pod is gone')
 
-      const pod = new Map(samplesOf(GUIDE)).get('change-store') ?? assert.fail('no Pod')
+      const pod = read('deploy/kubernetes/commands/change-store.yaml')
       await save('change-store.yaml', pod.replace('value: jobs_api', 'value: jobs_moved'))
       let output = ''
       for (const command of captures(GUIDE, /^ +(kubectl .*)$/gm)) output += await type(command)

@@ -11,7 +11,7 @@ import { withStaleWorker } from './stale-worker.ts'
 import { testWith } from './suite.ts'
 import { deploy, newJob, sampleText, type Workload } from './workload.ts'
 
-const [INJECT = ''] = captures(read('docs/reference/manifests.md'), /^(fencing-proxy inject .*)$/gm)
+const [INJECT = ''] = captures(read('docs/deploy/kubernetes.md'), /^(fencing-proxy inject .*)$/gm)
 const [CHECK = ''] = captures(read('docs/deploy/kubernetes.md'), /^(kubectl .* inject check .*)$/gm)
 
 const MANIFEST = sampleText('annotated-deployment.yaml', {

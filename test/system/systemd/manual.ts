@@ -3,8 +3,8 @@ import assert from 'node:assert/strict'
 import { captures, prose, read, samplesOf } from '../../support/docs/pages.ts'
 
 export const ADOPTION = 'docs/start/adoption.md'
-export const BACKUP = 'docs/operate/backup.md'
 export const INSTALL = 'docs/start/install.md'
+export const OPERATIONS = 'docs/operate/operations.md'
 export const SERVICE = 'docs/deploy/service.md'
 
 /** The page's last code block that is marked `sample=NAME`. */

@@ -1,10 +1,9 @@
 /** Recoveries during which systemd keeps the proxy running or retries its start, and a stale worker and a scraper keep sending. */
 import assert from 'node:assert/strict'
 import { stepsFor } from '../../support/cli/printed-steps.ts'
-import { captures } from '../../support/docs/pages.ts'
 import type { Lifetime } from '../../support/harness.ts'
 import { eventually } from '../kubelet/waiting.ts'
-import { BACKUP, sample } from './manual.ts'
+import { OPERATIONS, span } from './manual.ts'
 import { STALE, type Server } from './server.ts'
 import { CONFIG, install } from './service.ts'
 
@@ -41,7 +40,7 @@ export async function recoverByManual(server: Server, t: Lifetime): Promise<void
   await server.reboot()
   await install(server, '/new.deb')
   await afterStep()
-  const [restore = ''] = captures(sample(BACKUP, 'restore'), /^\$ (.*)/gm)
+  const restore = span(OPERATIONS, 'fencing-proxy restore')
   await server.type(
     `sudo ${restore}`
       .replace('fencing.yaml', `${CONFIG} --data /var/lib/fencing-proxy`)

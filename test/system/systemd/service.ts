@@ -50,8 +50,10 @@ export async function startTooEarly(server: Server, stale: string): Promise<void
 }
 
 export async function addAdminSocket(server: Server): Promise<void> {
-  await server.save(ADMIN_UNIT, sample(SERVICE, 'admin'))
-  await server.type(span(SERVICE, 'sudo systemctl enable fencing-proxy-admin'))
+  const unit = read('deploy/systemd/fencing-proxy-admin.socket')
+  const [enable = assert.fail('the unit has no command')] = captures(unit, /^# +(sudo .*)$/gm)
+  await server.save(ADMIN_UNIT, unit)
+  await server.type(enable)
   await server.type(sample(SERVICE, 'reopen'))
   await server.ready()
 }
