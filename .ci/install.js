@@ -47,7 +47,7 @@ On Debian and Ubuntu: sudo apt-get install python3 make g++`)
 }
 
 /**
- * `-O1` compiles in about half the time of better-sqlite3's `-O3`. The benchmark page has its cost. It would override a
+ * `-O1` compiles in about half the time of better-sqlite3's `-O3`. Takeovers cost about the same. It would override a
  * level in CPPFLAGS, so any flags of the user turn it off.
  */
 function compilerFlags() {

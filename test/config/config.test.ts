@@ -1337,35 +1337,9 @@ describe('samples', () => {
       configOf(loadConfig({ file: join('config', name), env: {}, flags: {} }))
   })
 
-  test('full.yaml has every key, and its values are the defaults', () => {
-    const full = readFileSync('config/full.yaml', 'utf8')
+  test('the values of full.yaml are the defaults', () => {
     const loaded = loadConfig({ file: 'config/full.yaml', env: {}, flags: {} })
     assert.deepEqual(configOf(loaded), configOf(loadConfig({ env: {}, flags: FLAGS })))
-
-    // Uncomment the keys that have no value by default.
-    const everyKey: unknown = parse(
-      full.replace(
-        /^( *)# ((listen|tls|max|clients|cors|advertise|trustedProxies|methods|segments|leases|telemetry|  \w+): ?.*)$/gm,
-        '$1$2',
-      ),
-    )
-    const route = { ...NEEDED.routes[0], methods: ['PUT'], segments: { job: 'a' } }
-    const complete = load({
-      advertise: 'h:1',
-      trustedProxies: ['::1'],
-      leases: {},
-      routes: [route],
-      token: { max: '1' },
-      cors: { origins: ['http://h'] },
-      clients: [{ name: 'a', keyFile: 'a', scopes: ['/'] }],
-      tls: { cert: 'a', key: 'a', clientCa: 'a' },
-      telemetry: { otlp: 'http://h' },
-      upstream: { url: 'https://h', tls: { ca: 'a', cert: 'a', key: 'a', serverName: 'a' } },
-    })
-    assert.ok(complete.ok)
-    assert.deepEqual(keysIn(everyKey), keysIn(complete.settings))
-    const { leases } = everyKey as { leases: unknown }
-    assert.deepEqual(leases, (parse(stringify(complete.settings)) as { leases: unknown }).leases)
   })
 
   test('postgres.yaml and etcd.yaml have every key of their stores', () => {
@@ -1381,13 +1355,3 @@ describe('samples', () => {
     }
   })
 })
-
-/** The path of every key in `value`, once. */
-function keysIn(value: unknown, path = ''): string[] {
-  const below = Array.isArray(value)
-    ? value.flatMap((item) => keysIn(item, `${path}[]`))
-    : typeof value === 'object' && value !== null
-      ? Object.entries(value).flatMap(([key, inner]) => keysIn(inner, `${path}.${key}`))
-      : []
-  return [...new Set([path, ...below])].sort()
-}

@@ -1,8 +1,8 @@
 /** Makes the JSON Schema of the configuration file from the schema that validates it. */
-import { readFileSync } from 'node:fs'
 import * as z from 'zod'
 import { Settings } from '../../src/config/config.ts'
 import { isMapping } from '../../src/config/shape.ts'
+import { fullText, SETTINGS } from './config-reference.ts'
 
 export const CONFIG_SCHEMA = 'config/fencing.schema.json'
 
@@ -21,7 +21,7 @@ export function configSchema(): Schema {
         widen(jsonSchema, 'number')
     },
   })
-  annotate(schema, '', descriptions())
+  annotate(schema, '')
   // Flags and variables can supply the required settings.
   delete schema.required
   return {
@@ -32,37 +32,22 @@ export function configSchema(): Schema {
 }
 
 /** Adds the descriptions, and the usual short forms of `src/config/normalize.ts`. */
-function annotate(node: unknown, path: string, texts: ReadonlyMap<string, string>): void {
+function annotate(node: unknown, path: string): void {
   if (!isMapping(node)) return
   const schema = node as Schema
-  const description = texts.get(path)
-  if (description !== undefined) schema.description = description
+  const description = SETTINGS.get(path)
+  if (description !== undefined) schema.description = fullText(description)
   if (path === 'leases') widen(schema, 'boolean')
   if (path === 'upstream') delete schema.required
   if (path === 'upstream' || path === 'routes[]' || schema.type === 'array') widen(schema, 'string')
   if (isMapping(schema.default)) widen(schema, 'null')
   for (const [key, inner] of Object.entries(schema.properties ?? {})) {
-    annotate(inner, path === '' ? key : `${path}.${key}`, texts)
+    annotate(inner, path === '' ? key : `${path}.${key}`)
   }
-  for (const option of schema.oneOf ?? []) annotate(option, path, texts)
-  annotate(schema.items, `${path}[]`, texts)
+  for (const option of schema.oneOf ?? []) annotate(option, path)
+  annotate(schema.items, `${path}[]`)
 }
 
 function widen(schema: Schema, type: string): void {
   if (schema.type !== undefined) Object.assign(schema, { type: [schema.type, type].flat() })
-}
-
-/** The last column of each key's row in the reference, without links. */
-function descriptions(): Map<string, string> {
-  const rows = readFileSync('docs/reference/configuration.md', 'utf8').matchAll(
-    /^\| (`[^|]+) \|.*\| ([^|\n]+) \|$/gm,
-  )
-  return new Map(
-    [...rows].flatMap(([, keys = '', text = '']) =>
-      keys
-        .replaceAll('`', '')
-        .split(', ')
-        .map((key) => [key, text.replace(/\[([^\]]+)\]\([^)]+\)/g, '$1')] as const),
-    ),
-  )
 }

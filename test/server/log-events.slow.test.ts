@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import ts from 'typescript'
 import type { Finding } from '../../src/explain/findings/finding.ts'
-import { filesIn, read } from '../support/docs/pages.ts'
+import { captures, filesIn, read } from '../support/docs/pages.ts'
 
 /** If what these warnings say goes on, `status` has this finding. */
 const REPORTED: Readonly<Record<string, Finding['kind']>> = {
@@ -117,9 +117,7 @@ test('each warning is a condition, is reported by a finding, or is momentary', (
   assert.deepEqual(new Set(others), new Set([...Object.keys(REPORTED), ...Object.keys(MOMENTARY)]))
 })
 
-test('the reference lists the event of each condition', () => {
-  const [, table = ''] =
-    /^## Conditions\n([^]*?)^## /m.exec(read('docs/reference/telemetry.md')) ?? []
-  const listed = [...table.matchAll(/^\| `(\w+)` \|/gm)].map(([, event]) => event)
+test('the reference marks the event of each condition', () => {
+  const listed = captures(read('docs/reference/telemetry.md'), /`(\w+)`†/g)
   assert.deepEqual(new Set(listed), ofConditions)
 })

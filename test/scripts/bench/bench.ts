@@ -14,7 +14,7 @@ import { declare, features } from './features.ts'
 import { PAGE, replaceSection, SAVED_PARTS, TITLES, type Part, type Report } from './page.ts'
 import { CORES, pinThisProcess, Programs, watchOthers } from './programs.ts'
 import { prune } from './prune.ts'
-import { busyWarning, markdown } from './report.ts'
+import { busyWarning, markdown, tables } from './report.ts'
 import type { Effort } from './rounds.ts'
 import { measureRun } from './run.ts'
 import { findRuntimes, OWN } from './runtime.ts'
@@ -89,7 +89,11 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
         }
         const run = await measureRun(programs, runtimes, port, effort)
         if (isSaved) writeFileSync('docs/images/benchmark.svg', chart(results, origin))
-        return { figures: markdown(results, effort), details: run }
+        // The page has only the last runtime, which is the image's if that could be installed.
+        const last = runtimes.at(-1)?.version
+        const shown = results.filter(({ node = last }) => node === last)
+        const all = runtimes.length > 1 ? `${tables(results)}\n` : ''
+        return { figures: markdown(shown, effort), details: `${all}${run}` }
       },
       declare: () => declare(programs, port, effort),
       features: () => features(programs, port, effort),

@@ -75,7 +75,7 @@ export function markdown(results: readonly Result[], effort: Effort): string {
           `**⚠ ${result.server}, ${result.situation}: ${count} × ${status}**\n\n`,
       ),
   )
-  return `${warnings.join('')}${TABLES.map((one) => section(one, results)).join('\n')}
+  return `${warnings.join('')}${tables(results)}
 ### How this is measured
 
 - \`${HTTP_PROXY}\` is version 1.18.1 with an agent that keeps connections. It fences nothing.
@@ -88,6 +88,10 @@ export function markdown(results: readonly Result[], effort: Effort): string {
 - Figures are medians of the rounds. A ratio is the geometric mean of the rounds' ratios, with its 95 % confidence interval.
 - An unexpected status in any response adds a warning to this section.
 `
+}
+
+export function tables(results: readonly Result[]): string {
+  return TABLES.map((one) => section(one, results)).join('\n')
 }
 
 function section(

@@ -145,10 +145,10 @@ test('saving adds no section to the page, and the details of replicas are only p
   assert.match(figures, /⚠ The warm-up did not finish in 3 of 3 setups/)
 
   const page = readFileSync(PAGE, 'utf8')
-  assert.deepEqual(captures(page, /^## (.*)$/gm), [
-    ...SAVED_PARTS.map((part) => TITLES[part]),
-    'Compiler and V8 options',
-  ])
+  assert.deepEqual(
+    captures(page, /^## (.*)$/gm),
+    SAVED_PARTS.map((part) => TITLES[part]),
+  )
   const saved = replaceSection(replaceSection(page, 'servers', report([])), 'shared', figures)
   assert.deepEqual(captures(saved, /^(#.*)$/gm), captures(page, /^(#.*)$/gm))
 })
