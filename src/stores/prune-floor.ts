@@ -1,7 +1,20 @@
 /**
  * Chooses the issue floor for `prune --below`. Whichever floor is chosen, no stale write is
  * admitted. But a floor that is too high locks owners out permanently, so the operator's token is
- * only one of several upper limits. docs/contributing/pruning.md explains them.
+ * only one of several upper limits:
+ *
+ * - The floor is below the operator's token. Otherwise an owner that has held its lock for a long
+ *   time, and has yet to write, is refused.
+ * - It is no higher than the highest old mark below that token, so that a typo locks nobody out.
+ * - It is below every token that was used within the period, in the whole store. Otherwise a
+ *   long-lived leader cannot begin new scopes.
+ * - There is none unless a scope got its first mark within the period. Otherwise, with a counter
+ *   for each scope, every new job is refused.
+ *
+ * Marks that rose, presences and the histories show which tokens were used. A history can lose
+ * entries, so the operator's token remains the only complete limit. The histories are read again
+ * every five seconds, and a presence outlasts its write by more than that. So an owner that writes
+ * during a prune keeps its mark, although the floor cannot be lowered for it any more.
  */
 import { formatToken, highest, type Token } from '../model/token.ts'
 import {

@@ -1,6 +1,7 @@
 /**
  * The only store operations that delete or lower marks. `prune.ts`, `reset.ts` and `migrate.ts` in
- * `src/stores/` decide when to use them. docs/contributing/pruning.md has the safety argument.
+ * `src/stores/` decide when to use them. docs/contributing/replica-protocol.md has the safety
+ * argument.
  *
  * The issue floor is at least as high as every mark that was pruned. It applies only in scopes
  * without a mark. There, tokens up to the floor are stale, and the first lease gets the token after

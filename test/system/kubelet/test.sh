@@ -15,7 +15,7 @@ bash .ci/debian-packages qemu-system-x86 mmdebstrap socat e2fsprogs openssh-clie
 programs=(qemu-system-x86_64 mmdebstrap mke2fs debugfs ssh)
 [ "$suite" = systemd ] || programs+=(socat jq etcd micromamba)
 for program in "${programs[@]}"; do
-  command -v "$program" >/dev/null || fail "$program is missing. See docs/contributing/testing.md."
+  command -v "$program" >/dev/null || fail "$program is missing. See test/README.md."
 done
 node .ci/build.js
 

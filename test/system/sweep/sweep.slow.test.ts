@@ -1,6 +1,6 @@
 /**
  * Disturbs each asynchronous call of a start, a reload and a stop of the real program, in turn. See
- * "Sweep" in docs/contributing/testing.md.
+ * "Sweep" in test/README.md.
  */
 import assert from 'node:assert/strict'
 import { availableParallelism } from 'node:os'
