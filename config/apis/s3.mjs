@@ -1,7 +1,7 @@
 // Uploads an object under a lease, through a proxy with s3.yaml.
 //
 // A stale request gets 409, which the SDK reports as a parsing error. To recognize it, check whether
-// error.$response.headers['fencing-result'] is 'stale'. With a presigned URL, use lease.fetch(url, …).
+// error.$response.headers['fencing-result'] is 'stale'. With a presigned URL, use lease.fetch(url, ...).
 import { S3 } from '@aws-sdk/client-s3'
 import { FencingClient } from 'fencing-proxy-client'
 

@@ -2,7 +2,7 @@
 //
 // Copy this file and replace the method `work`, or run the example with: java Worker.java
 //
-// Hold a lease with `try (var lease = Lease.acquire(…))`, and pass a key if the proxy has `clients`. Send requests
+// Hold a lease with `try (var lease = Lease.acquire(...))`, and pass a key if the proxy has `clients`. Send requests
 // with lease.newRequest and lease.send. Other work learns of a loss from lease.check() or lease.onLost(). Each
 // response is held in memory. A release waits for only 3 seconds, and the lease then expires.
 //

@@ -2,9 +2,9 @@
 
 Copy this file and import Lease, or run the example with: python3 worker.py
 
-Hold a lease with `with Lease(…) as lease`, and send requests with lease.request, which raises LeaseError once the
+Hold a lease with `with Lease(...) as lease`, and send requests with lease.request, which raises LeaseError once the
 lease is lost. Other work learns of a loss from lease.check(), or from the event lease.lost. If the proxy has
-`clients`, pass key=…. Each response is held in memory. A release waits for only 3 seconds, and the lease then
+`clients`, pass key=.... Each response is held in memory. A release waits for only 3 seconds, and the lease then
 expires.
 
 Uploads:
