@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { command } from '../support/cli/console.ts'
 import { shows } from '../support/docs/excerpt.ts'
-import { section } from '../support/docs/pages.ts'
 import { getJson } from '../support/admin/ask.ts'
 import { RESUME, resultsOf, siteOf, stop } from '../support/stores/resuming.ts'
 
@@ -34,7 +33,6 @@ test('for a store that was deleted under a running proxy, the backup comes befor
   const texts = [
     (await command(['status', '--config', proxy.file])).output,
     JSON.stringify((await getJson<{ findings: unknown }>(proxy, '/overview')).findings),
-    section('docs/operate/recovery.md', 'A deleted store'),
   ]
   for (const text of texts) {
     assertInOrder(

@@ -12,7 +12,7 @@ const { groups } = parse(readFileSync('deploy/monitoring/alerts.yaml', 'utf8')) 
 
 test('each alert has a heading in the runbook, and a link to it', () => {
   const alerts = groups.flatMap(({ rules }) => rules)
-  const headings = [...page.matchAll(/^## (.*)$/gm)].map(([, heading]) => heading)
+  const headings = [...page.matchAll(/^## (FencingProxy.*)$/gm)].map(([, heading]) => heading)
   assert.deepEqual(
     headings,
     alerts.map(({ alert }) => alert),

@@ -12,15 +12,15 @@ import { CLI } from '../support/built.ts'
 import { request, startUpstream, temporaryFolder, until } from '../support/harness.ts'
 import { createMissingStore } from '../support/new-store.ts'
 import { SHORT_WAITS, startProgram } from '../support/program.ts'
-import { shows } from '../support/docs/excerpt.ts'
 import { captures, read, samplesOf, section } from '../support/docs/pages.ts'
 import { assertTranscript } from './transcript.ts'
 
-const BACKUP = 'docs/operate/backup.md'
 const DIAGNOSIS = 'docs/operate/diagnosis.md'
 const OPERATIONS = 'docs/operate/operations.md'
 const PRUNING = 'docs/operate/pruning.md'
 const RECOVERY = 'docs/operate/recovery.md'
+
+const [ONE_SCOPE = '', BLOCKED_SCOPE = ''] = section(DIAGNOSIS, 'One scope').split(/^### /m)
 
 const DAY = 24 * HOUR
 
@@ -79,8 +79,8 @@ test('a refused job, and its history', async (t) => {
   await it.repeat(10, 'PUT /jobs/17/state', 41, '10.0.0.2')
   await it.repeat(30, 'PUT /jobs/17/state', 42)
   await it.repeat(2, 'PUT /jobs/17/state', 41, '10.0.0.2')
-  await assertTranscript(section(DIAGNOSIS, 'Finding out why a job is refused'), onStage(it))
-  await assertTranscript(opening('docs/operate/history.md'), onStage(it))
+  await assertTranscript(ONE_SCOPE, onStage(it))
+  await assertTranscript(section(DIAGNOSIS, 'History'), onStage(it))
 })
 
 test('a scope that waits for a response', async (t) => {
@@ -88,8 +88,7 @@ test('a scope that waits for a response', async (t) => {
   it.send('PUT /jobs/17/hang', 41).catch(() => undefined)
   await until(() => it.api.seen.length === 1)
   await sendWaiting(it, 42)
-  const blocked = section(DIAGNOSIS, 'Diagnosing a blocked scope').replace('/state', '/hang')
-  await assertTranscript(blocked, onStage(it))
+  await assertTranscript(BLOCKED_SCOPE.replace('/state', '/hang'), onStage(it))
 })
 
 test('a scope that waits for a write to settle', async (t) => {
@@ -99,13 +98,8 @@ test('a scope that waits for a write to settle', async (t) => {
   await assertTranscript(opening('docs/operate/waits.md'), onStage(it))
 })
 
-test('a reload and a stop', async (t) => {
-  const { proxy, run } = await installed(t)
-  await assertTranscript(section(OPERATIONS, 'Reload'), run)
-  await stop(proxy)
-  const shown = captures(section(OPERATIONS, 'Shutdown'), /("event":.*)$/gm)
-  assert.equal(shown.length, 2)
-  assert.ok(shows(proxy.lines.join('\n'), shown), proxy.lines.join('\n'))
+test('a reload', async (t) => {
+  await assertTranscript(section(OPERATIONS, 'Reload'), (await installed(t)).run)
 })
 
 test('reload, status and the log warn of a restart that may open another store', async (t) => {
@@ -124,12 +118,12 @@ test('reload, status and the log warn of a restart that may open another store',
 })
 
 test('a backup', async (t) => {
-  await assertTranscript(section(BACKUP, 'Backup'), (await installed(t)).run)
+  await assertTranscript(section(OPERATIONS, 'Backup'), (await installed(t)).run)
 })
 
 test('a failed backup from a container keeps the earlier copy', async (t) => {
   const { folder, proxy, start, run } = await installed(t)
-  const sample = new Map(samplesOf(read(BACKUP))).get('container-backup') ?? assert.fail()
+  const sample = new Map(samplesOf(read(OPERATIONS))).get('container-backup') ?? assert.fail()
   const [command = ''] = captures(sample, /^(kubectl .*)$/gm)
   assert.ok((await run('fencing-proxy backup --help')).includes(command))
   const backUpAt = (time: string) =>
@@ -164,7 +158,7 @@ test('the rescue of a deleted store', async (t) => {
 test('a move of the store', async (t) => {
   const { proxy, start, run } = await installed(t)
   await stop(proxy)
-  const move = section(BACKUP, 'Copying or moving the store').replaceAll('/mnt/new', 'new')
+  const move = section(OPERATIONS, 'Moving the store').replaceAll('/mnt/new', 'new')
   await assertTranscript(move, async (command) => {
     if (command.includes(' scopes ')) {
       const { port } = await start('new/data')
@@ -181,12 +175,16 @@ test('a move of the store', async (t) => {
 })
 
 test('a reset', async (t) => {
-  const { proxy, write, run } = await installed(t)
+  const { proxy, start, write, run } = await installed(t)
   for (const token of [1767225600, 45, 46]) await write(17, token)
-  await assertTranscript(opening('docs/operate/reset.md'), async (command) => {
-    if (command.includes(' reset ')) await stop(proxy)
-    return run(command)
-  })
+  const steps = captures(section(RECOVERY, 'A mark that is too high'), /`(fencing-proxy [^`]+)`/g)
+  const [show = '', reset = ''] = steps
+  assert.match(await run(show.replace('SCOPE', '/jobs/17')), /mark 1767225600, .* by 127\.0\.0\.1/)
+  await stop(proxy)
+  await run(reset)
+  const { port } = await start()
+  const send = (token: number) => request(port, { method: 'PUT', path: '/jobs/17/state', token })
+  assert.deepEqual([(await send(46)).status, (await send(47)).status], [409, 200])
 })
 
 /** Runs `job` for 200 jobs, then ten days later for 60 more. The restart ends the use of their scopes. */
@@ -206,7 +204,7 @@ test('a prune with leases', async (t) => {
     const { lease } = await leased(it.port, { scope: `/jobs/${number}` })
     await release(it.port, lease)
   })
-  await assertTranscript(section(PRUNING, 'With leases'), pruning(it))
+  await assertTranscript(section(PRUNING, 'Pruning with leases'), pruning(it))
 })
 
 test('a prune with external tokens', async (t) => {
@@ -215,5 +213,5 @@ test('a prune with external tokens', async (t) => {
     if (number === 201) await it.send('PUT /scheduler/state', 3977)
     await it.send(`PUT /jobs/${number}/state`, (number <= 200 ? 3000 : 4000) + number)
   })
-  await assertTranscript(section(PRUNING, 'With external tokens'), pruning(it))
+  await assertTranscript(section(PRUNING, 'Pruning with external tokens'), pruning(it))
 })

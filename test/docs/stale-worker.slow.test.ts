@@ -3,12 +3,12 @@ import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
 import { openTerminal } from '../explain/remedies/terminal.ts'
 import { runJob, stop } from '../support/cli/operator.ts'
-import { captures, section } from '../support/docs/pages.ts'
+import { samplesOf, section } from '../support/docs/pages.ts'
 import { freePort } from '../support/free-port.ts'
 import { startUpstream, temporaryFolder, until, write } from '../support/harness.ts'
 import { startProgram } from '../support/program.ts'
 
-const RENAMING = 'docs/routes/renaming.md'
+const SAMPLES = new Map(samplesOf(section('docs/operate/operations.md', 'Changing scope names')))
 
 const STALE = '/jobs/17/stale'
 
@@ -23,10 +23,10 @@ function keepSending(t: TestContext, send: () => Promise<{ status: number }>): n
   return statuses
 }
 
-for (const heading of ['With leases', 'With external tokens']) {
-  test(`${heading.toLowerCase()}, a merge locks out the old owner of the name that remains`, async (t) => {
+for (const source of ['leases', 'external']) {
+  test(`a merge locks out the old owner of the name that remains (${source})`, async (t) => {
     const [api, folder, port] = [await startUpstream(t), await temporaryFolder(t), await freePort()]
-    const hasLeases = heading === 'With leases'
+    const hasLeases = source === 'leases'
     const start = (declare: string[], listen = `127.0.0.1:${port}`) => {
       const settings = {
         listen,
@@ -45,17 +45,13 @@ for (const heading of ['With leases', 'With external tokens']) {
       write(port, old, { ...named('maintenance'), path: STALE }),
     )
 
-    // `maintenance` is not new, so a reader takes step 3 only if the page asks for it after a merge.
-    const steps = section(RENAMING, heading)
-    if (/\bmerge\b/.test(steps)) {
-      const hidden = await start(['maintenance'], '127.0.0.1:0')
-      const [line = ''] = captures(steps, /^(fencing-proxy (?:run|raise) .*)$/gm)
-      const located = hasLeases
-        ? line.replace(':18080', `:${hidden.port}`)
-        : `${line} --config ${hidden.file}`
-      await (await openTerminal(t)).type(located)
-      await stop(hidden)
-    }
+    const hidden = await start(['maintenance'], '127.0.0.1:0')
+    const line = SAMPLES.get(`rename-${source}`)?.trim() ?? assert.fail('no sample')
+    const located = hasLeases
+      ? line.replace(':18080', `:${hidden.port}`)
+      : `${line} --config ${hidden.file}`
+    await (await openTerminal(t)).type(located)
+    await stop(hidden)
 
     const after = await start(['maintenance'])
     await until(() => statuses.some((status) => status === 200 || status === 409))

@@ -53,7 +53,9 @@ test('a warning', async (t) => {
   await assertShown(it, 'A warning')
 })
 
-test('the reference lists every kind of finding', () => {
-  const listed = tableEntries(section('docs/reference/findings.md', 'Kinds')).map(([kind]) => kind)
+test('the manual lists every kind of finding', () => {
+  const listed = tableEntries(section('docs/operate/diagnosis.md', 'Findings')).map(
+    ([kind]) => kind,
+  )
   assert.deepEqual(listed.toSorted(), Object.keys(KINDS).toSorted())
 })

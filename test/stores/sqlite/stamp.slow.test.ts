@@ -206,7 +206,7 @@ test('a -complete marker counts only for the main file that it was written for',
 })
 
 test("the manual's command copies a store, whether or not the new directory exists", async () => {
-  const manual = readFileSync('docs/operate/backup.md', 'utf8')
+  const manual = readFileSync('docs/operate/operations.md', 'utf8')
   const command = /\$ (cp -a data\S*) \/mnt\/new\/data\n/.exec(manual)?.[1]
   assert.ok(command !== undefined)
   const cwd = dirname(storeOf())

@@ -160,9 +160,8 @@ describe('the gateway as a dependency', { skip }, () => {
     }
   })
 
-  test("selects the Pods of its parent with the manual's values", async (t) => {
-    const manual = readFileSync('docs/deploy/gateway.md', 'utf8')
-    const [, values = ''] = /```yaml\n(# values\.yaml\n[^`]*)```/.exec(manual) ?? []
+  test("selects the Pods of its parent with the sample's values", async (t) => {
+    const values = readFileSync('deploy/helm/gateway-as-dependency.yaml', 'utf8')
     const parent = await parentChart(t, GATEWAY.chart, ['gateway'])
     await writeFile(`${parent}/values.yaml`, values, { flag: 'a' })
     const objects = readObjects(await helm('template', 'jobs-api', parent))

@@ -462,7 +462,7 @@ test('promtool objects only to three names of prom-client', { skip: SKIP }, asyn
   ])
 })
 
-const manual = readFileSync('docs/operate/monitoring.md', 'utf8')
+const manual = readFileSync('docs/runbook.md', 'utf8')
 
 test("the manual's configuration loads the alerts", { skip: SKIP }, async (t) => {
   const folder = await temporaryFolder(t)
@@ -473,9 +473,9 @@ test("the manual's configuration loads the alerts", { skip: SKIP }, async (t) =>
   assert.match(stdout, new RegExp(`${allRules.length} rules found`))
 })
 
-test("the manual's command gives the same rules to the Prometheus operator", async () => {
-  const [, command = ''] = /```sh\n(kubectl apply -f - <<END[^]*?)```/.exec(manual) ?? []
-  const { stdout } = await run('bash', ['-c', `kubectl() { cat; }\n${command}`])
+test('the script gives the same rules to the Prometheus operator', async () => {
+  const script = 'deploy/monitoring/prometheus-operator.sh'
+  const { stdout } = await run('sh', ['-c', 'kubectl() { cat; }; . "./$0"', script])
   const [monitor, rule] = readObjects(stdout)
   assert.equal(monitor?.kind, 'PodMonitor')
   assert.deepEqual(rule?.['spec'], { groups })

@@ -80,8 +80,8 @@ test("with the chart's PodMonitor", { skip }, async (t) => {
   await check(t, targetsOf(await helm('template', 'gateway', CHART, '--set', values)))
 })
 
-test("with the manual's PodMonitor", { skip }, async (t) => {
+test("with the script's PodMonitor", { skip }, async (t) => {
   const [, monitor = ''] =
-    /<<END\n([^]*?)---/.exec(readFileSync('docs/operate/monitoring.md', 'utf8')) ?? []
+    /<<END\n([^]*?)---/.exec(readFileSync('deploy/monitoring/prometheus-operator.sh', 'utf8')) ?? []
   await check(t, targetsOf(monitor))
 })

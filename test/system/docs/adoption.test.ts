@@ -28,13 +28,12 @@ function sample(page: string, heading: string, name: string): string {
   return found?.[1] ?? assert.fail(`${heading} in ${page} has no sample ${name}`)
 }
 
-const START = '3. Start the service, and check its marks'
-const STORE = '2. Create or move the store'
+const SETUP = 'Setting up the service'
 
 const [service = ''] = captures(read('deploy/systemd/fencing-proxy.service'), /^ExecStart=(.*)$/gm)
-const settings = sample(SERVICE, '1. Put the flags in one file', 'config.yaml')
+const settings = sample(SERVICE, SETUP, 'config.yaml')
 const init = sample(ADOPTION, '3. Observe', 'init')
-const move = sample(SERVICE, STORE, 'move')
+const move = sample(SERVICE, SETUP, 'move')
 
 /** Where the guide differs for external tokens: "Take the same steps without `--leases`." */
 const withoutLeases = (text: string) => text.replace(' --leases', '').replace(/^leases:.*\n/m, '')
@@ -145,7 +144,7 @@ test(
     await machine.stop()
     await succeeds(machine.start(move))
     await takeStep(service)
-    await assertSteps(sample(SERVICE, START, 'marks'), (command) => machine.outputOf(command))
+    await assertSteps(sample(SERVICE, SETUP, 'marks'), (command) => machine.outputOf(command))
 
     // The trial cannot start again, and its store does not replace the service's.
     await machine.stop()
@@ -159,7 +158,7 @@ test(
     await takeStep(`${image} --buffer 1MB`)
 
     const { url } = await startPostgres(t)
-    const { store } = parse(sample(REPLICAS, 'Setup', 'replica.yaml')) as { store: object }
+    const { store } = parse(sample(REPLICAS, 'PostgreSQL', 'replica.yaml')) as { store: object }
     const old = parse(await readFile(machine.file(CONFIG), 'utf8')) as object
     const shared = { ...store, url, passwordFile: undefined }
     await machine.save('new.yaml', stringify({ ...old, store: shared }))
@@ -174,7 +173,7 @@ test(
 )
 
 for (const [name, create, command] of [
-  ['service', sample(SERVICE, STORE, 'init'), service],
+  ['service', sample(SERVICE, SETUP, 'init'), service],
   ['image', imageCommand(sample(SERVICE, 'Container image', 'image-init')), image],
 ] as const) {
   test(`the ${name} admits no write if the move of the trial has failed`, async (t) => {
@@ -204,7 +203,7 @@ for (const [name, create, command] of [
 test('the image admits no write after its arguments have lost --data', async (t) => {
   const machine = await prepareMachine(t)
   await machine.save(CONFIG, withoutLeases(settings))
-  await succeeds(machine.start(sample(SERVICE, STORE, 'init')))
+  await succeeds(machine.start(sample(SERVICE, SETUP, 'init')))
   await machine.serve(image.replace(` --data ${STATE}`, ''))
   assert.equal(await machine.write(41), 503)
   const advised = `fencing-proxy store init --data ${STATE}/data`

@@ -13,15 +13,11 @@ import { command } from '../../support/cli/console.ts'
 import { historyWritten } from '../../support/cli/operator.ts'
 import { stepsFor } from '../../support/cli/printed-steps.ts'
 import { operate, type Operator } from '../../support/cli/recovering.ts'
-import { captures, read, samplesOf, section } from '../../support/docs/pages.ts'
+import { read, samplesOf } from '../../support/docs/pages.ts'
 import { until } from '../../support/harness.ts'
 import type { Started } from '../../support/program.ts'
 import { POSTGRES_BIN } from '../../support/stores/postgres/programs.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
-
-const BACKUP = 'docs/operate/backup.md'
-const RECOVERY = 'docs/operate/recovery.md'
-const REPLICAS = 'docs/deploy/replicas.md'
 
 const FIRST_SENTENCE = /^/
 
@@ -51,39 +47,25 @@ async function assertFencesAfterStart(it: Operator, current = '42'): Promise<voi
 }
 
 describe('a resume that fails', () => {
-  const lastStep = (output: string, condition: RegExp) =>
-    stepsFor(output, condition).at(-1)?.text ?? ''
+  test('is not followed by a start, in the steps of status', async (t) => {
+    const { it, proxy } = await startOperator(t)
+    assert.equal(await it.send('42'), 200)
+    await historyWritten(proxy)
+    await it.stop()
+    rmSync(it.store)
+    await it.run('store init')
+    const output = await statusWith(await it.start(), 'The store has lost marks')
+    await it.stop()
+    const advice = stepsFor(output, /^Otherwise$/).at(-1)?.text ?? ''
 
-  /** Each returns the advice for the time after the resume. The proxy is stopped. */
-  const ADVICE: Record<string, (it: Operator) => Promise<string>> = {
-    'the manual': () => Promise.resolve(read(RECOVERY).split('### 5. Start the proxy\n')[1] ?? ''),
-    async status(it) {
-      const output = await statusWith(await it.start(), 'The store has lost marks')
-      await it.stop()
-      return lastStep(output, /^Otherwise$/)
-    },
-  }
-
-  for (const [source, adviceOf] of Object.entries(ADVICE)) {
-    test(`is not followed by a start, in the steps of ${source}`, async (t) => {
-      const { it, proxy } = await startOperator(t)
-      assert.equal(await it.send('42'), 200)
-      await historyWritten(proxy)
-      await it.stop()
-      rmSync(it.store)
-      await it.run('store init')
-      const advice = await adviceOf(it)
-
-      await it.run('store resume --generation N', 2)
-      if (needsSuccess(advice, FIRST_SENTENCE)) await it.run('store resume --generation 1')
-      await assertFencesAfterStart(it, '1.43')
-    })
-  }
+    await it.run('store resume --generation N', 2)
+    if (needsSuccess(advice, FIRST_SENTENCE)) await it.run('store resume --generation 1')
+    await assertFencesAfterStart(it, '1.43')
+  })
 })
 
 describe('the rescue of a deleted store', () => {
   const ADVICE: Record<string, (proxy: Started) => Promise<string>> = {
-    'the manual': () => Promise.resolve(section(RECOVERY, 'A deleted store')),
     status: (proxy) => statusWith(proxy, 'deleted or replaced'),
     // `status` prints this remedy for another replica.
     async 'the condition'(proxy) {
@@ -113,36 +95,28 @@ describe('the rescue of a deleted store', () => {
 })
 
 describe('a change to a new PostgreSQL database', { skip: WITHOUT_POSTGRES }, () => {
-  const ADVICE: Record<string, (it: Operator) => Promise<string>> = {
-    'the manual': () => Promise.resolve(section(REPLICAS, 'Migrating from SQLite')),
-    'the help': (it) => it.type('fencing-proxy store --help'),
-  }
+  test('keeps the marks if the copy fails, in the steps of the help', async (t) => {
+    const { url } = await startPostgres(t)
+    const { it, proxy } = await startOperator(t)
+    assert.equal(await it.send('42'), 200)
+    await it.stop()
+    it.settings.store = { type: 'postgres', url }
+    await proxy.configure({ store: it.settings.store })
 
-  for (const [source, adviceOf] of Object.entries(ADVICE)) {
-    test(`keeps the marks if the copy fails, in the steps of ${source}`, async (t) => {
-      const { url } = await startPostgres(t)
-      const { it, proxy } = await startOperator(t)
-      assert.equal(await it.send('42'), 200)
-      await it.stop()
-      it.settings.store = { type: 'postgres', url }
-      await proxy.configure({ store: it.settings.store })
-
-      assert.match(await it.run('store migrate --from data/fence.db', 1), /there is no store/)
-      if (needsSuccess(await adviceOf(it), /start the replicas with/i))
-        await it.run(`store migrate --from ${it.store}`)
-      await assertFencesAfterStart(it)
-    })
-  }
+    assert.match(await it.run('store migrate --from data/fence.db', 1), /there is no store/)
+    if (needsSuccess(await it.type('fencing-proxy store --help'), /start the replicas with/i))
+      await it.run(`store migrate --from ${it.store}`)
+    await assertFencesAfterStart(it)
+  })
 
   test('keeps the marks if a planned dump and its restore fail', async (t) => {
     const [old, next] = [await startPostgres(t), await startPostgres(t)]
     const it = await operate(t, { settings: { store: { type: 'postgres', url: old.url } } })
-    const samples = new Map(samplesOf(read(BACKUP) + read(RECOVERY)))
+    const samples = new Map(samplesOf(read('docs/operate/operations.md')))
     const run = (name: string, url: string, code = 0) => {
-      it.env['DATABASE_URL'] = url
+      it.env[name === 'postgres-backup' ? 'DATABASE_URL' : 'NEW_DATABASE_URL'] = url
       return it.type(path.join(POSTGRES_BIN, samples.get(name) ?? assert.fail(name)), code)
     }
-    const [advice = ''] = captures(read(BACKUP), /### A planned dump and restore\n\n(.*)/g)
     await it.start()
     // The proxy creates its schema after it has begun to listen.
     assert.equal(await it.send('41'), 200)
@@ -152,11 +126,11 @@ describe('a change to a new PostgreSQL database', { skip: WITHOUT_POSTGRES }, ()
 
     // After a typing error, pg_dump does not open its file, so the earlier dump stays.
     await it.type(`${POSTGRES_BIN}/pg_dump --fromat=custom --file fence.dump`, 1)
-    if (advice.includes('`pg_dump` has succeeded')) await run('postgres-backup', old.url)
+    await run('postgres-backup', old.url)
     await next.stop()
     await run('postgres-restore', next.url, 1)
     await next.start()
-    if (/pg_restore\S* has succeeded/.test(advice)) await run('postgres-restore', next.url)
+    await run('postgres-restore', next.url)
     it.settings.store = { type: 'postgres', url: next.url }
     await assertFencesAfterStart(it)
   })

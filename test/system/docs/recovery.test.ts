@@ -4,7 +4,7 @@ import { rename, rm, symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { leased, release } from '../../support/lease/asks.ts'
-import { read, samplesOf } from '../../support/docs/pages.ts'
+import { captures, read, samplesOf } from '../../support/docs/pages.ts'
 import { assertSteps } from '../../docs/transcript.ts'
 import { NO_ETCD, restoringProgram, startEtcd } from '../../support/stores/etcd/server.ts'
 import { startPostgres, WITHOUT_POSTGRES } from '../../support/stores/postgres/server.ts'
@@ -17,16 +17,28 @@ import { ends, startScript, succeeds, waitFor } from '../recipes/script.ts'
 
 const WITHOUT_CURL = lacking(['/usr/bin/curl'], 'curl')
 
-/** The page says to type `etcdutl` from etcd 3.5 on. */
-const RECOVERY = read('docs/operate/recovery.md').replace(
-  'etcdctl snapshot restore',
-  `${restoringProgram()} snapshot restore`,
-)
+const OPERATIONS = read('docs/operate/operations.md')
 
-const SAMPLES = new Map(samplesOf(RECOVERY + read('docs/operate/backup.md')))
+const SAMPLES = new Map([
+  ...samplesOf(read('docs/operate/recovery.md') + OPERATIONS),
+  ['restore', captures(OPERATIONS, /`(fencing-proxy restore [^`]+)`/g).join('\n')],
+  // The manual leaves these steps to the store's own tools.
+  [
+    'schema',
+    'fencing-proxy store schema --config fencing.yaml | psql -v ON_ERROR_STOP=1 "$DATABASE_URL"',
+  ],
+  ['etcd-backup', 'etcdctl --endpoints "$ETCD_ENDPOINT" snapshot save fence.snapshot'],
+  [
+    'etcd-restore',
+    `${restoringProgram()} snapshot restore fence.snapshot --data-dir restored.etcd`,
+  ],
+])
 
 /** The page's examples write only under the first name. */
 const NAMES = ['maintenance', 'report']
+
+const JOB =
+  'fencing-proxy run --url http://127.0.0.1:8080 --scope maintenance -- curl -fsS -X DELETE {url}/silence/7'
 
 type Source = 'leases' | 'external'
 
@@ -35,7 +47,7 @@ interface Store {
   readonly env?: NodeJS.ProcessEnv
   /** Runs while the proxy is stopped. */
   lose(): Promise<unknown>
-  /** The sample of step 3, if the store needs one. */
+  /** The sample that makes the store usable, if the store needs one. */
   readonly repair?: string
   /** The sample that makes the backup for `repair`. */
   readonly backup?: string
@@ -52,14 +64,14 @@ const sqlite =
     Promise.resolve({ settings: {}, lose: () => lose(path.join(folder, 'data')), repair })
 
 const postgres =
-  (sql: string): StartStore =>
+  (sql: string, repair?: string): StartStore =>
   async (t) => {
     const server = await startPostgres(t)
     return {
       settings: { ...SHARED, type: 'postgres', url: server.url },
-      env: { DATABASE_URL: server.url },
+      env: { DATABASE_URL: server.url, NEW_DATABASE_URL: server.url },
       lose: () => server.sql(sql),
-      repair: 'postgres',
+      ...(repair !== undefined && { repair }),
     }
   }
 
@@ -108,7 +120,7 @@ const CASES: readonly [loss: string, Source, StartStore, skip: string | false][]
   ['a lost data directory', 'external', sqlite(removeFolder, 'sqlite'), false],
   ['a lost fence.db with a backup', 'external', sqlite(removeFile, 'restore'), false],
   ['an empty PostgreSQL', 'leases', postgres(DROP_SCHEMA), WITHOUT_POSTGRES],
-  ['a lost table', 'external', postgres(DROP_TABLE), WITHOUT_POSTGRES],
+  ['a lost table', 'external', postgres(DROP_TABLE, 'schema'), WITHOUT_POSTGRES],
   ['an empty PostgreSQL with a dump', 'external', dumpedPostgres(DROP_SCHEMA), WITHOUT_POSTGRES],
   ['a lost table with a dump', 'leases', dumpedPostgres(DROP_TABLE), WITHOUT_POSTGRES],
   ['a lost etcd with a snapshot', 'external', savedEtcd, NO_ETCD],
@@ -181,7 +193,6 @@ for (const [loss, source, startStore, skip] of CASES) {
           assert.equal(await write(scope, token), 200)
           if (grant) await release(site.port, grant.lease)
           oldTokens.push([scope, token])
-          if (scope === NAMES[0]) await writeFile(path.join(site.folder, 'old-token'), token)
         }
       }
 
@@ -201,7 +212,8 @@ for (const [loss, source, startStore, skip] of CASES) {
       // A restore sets the generation itself.
       if (site.store.repair !== 'restore') await site.follow('resume')
       await site.serve()
-      await site.follow(source)
+      if (source === 'external') await site.follow('external')
+      else await succeeds(site.start(JOB.replace(':8080', `:${site.port}`)))
 
       const forwarded = site.api.seen.length
       for (const [scope, token] of oldTokens)

@@ -1,4 +1,4 @@
-/** The failures of docs/reference/waits.md, by the text of their rows. Each has cases for both ends of its range. */
+/** The failures that can block a scope. Each has cases for both ends of its range in expected.ts. */
 import { MemoryStore } from '../../../support/stores/memory.ts'
 import { resume } from '../../../../src/stores/resume.ts'
 import { StoreError } from '../../../../src/core/store/store.ts'
@@ -177,7 +177,7 @@ export const FAILURES: Readonly<Record<string, Cases>> = {
     [{}, uploads({}, 'dies')],
     [{}, uploads({}, 'stalls')],
   ],
-  'A worker dies or stalls in an upload that [streams](forwarding.md#streamed-uploads)': [
+  'A worker dies or stalls in an upload that streams': [
     [STREAMING, uploads({}, 'dies')],
     [STREAMING, uploads({}, 'stalls')],
   ],

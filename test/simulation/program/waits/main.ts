@@ -1,4 +1,4 @@
-/** Runs each failure of docs/reference/waits.md, and prints the waits as JSON. */
+/** Runs each failure of failures.ts, and prints the waits as JSON. */
 // First, so that the program's modules get the simulated timers and sockets.
 import '../machine.ts'
 import 'undici'

@@ -1,34 +1,37 @@
-/** Compares docs/reference/waits.md with the simulated program. A new owner that writes too early ends the simulation. */
+/** Compares the expected waits with the simulated program. A new owner that writes too early ends the simulation. */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { captures, read } from '../../../support/docs/pages.ts'
+import { section } from '../../../support/docs/pages.ts'
+import { EXPECTED } from './expected.ts'
 import type { Waits } from './main.ts'
 
 /** In seconds: for the requests and commits, and for notifications that the simulated store loses. */
 const SLACK = { alone: 0.3, shared: 2.3 }
 
-const ROWS = [
-  ...read('docs/reference/waits.md').matchAll(/^\| (.+?) \|.*\| (\d+)(?:–(\d+))? \|(.*)\|$/gm),
-].map(([, failure = '', least, most = least, last = '']) => ({
-  failure,
-  stated: [Number(least), Number(most)] as const,
-  settings: captures(last, /`(\w+)`/g),
-}))
+const ROWS = Object.entries(EXPECTED)
 
-const settings = Object.fromEntries(ROWS.map((row) => [row.failure, row.settings]))
+const settings = Object.fromEntries(ROWS.map(([failure, row]) => [failure, row.shortenedBy]))
 const main = fileURLToPath(new URL('main.js', import.meta.url))
 const output = execFileSync(process.execPath, [main, JSON.stringify(settings)], {
   encoding: 'utf8',
 })
 const WAITS = JSON.parse(output) as Record<string, Waits>
 
-test('each row of the table is simulated', () => {
+test('each expected wait is simulated', () => {
   assert.deepEqual(Object.keys(WAITS), Object.keys(settings))
 })
 
-for (const { failure, stated } of ROWS) {
+test('the manual states the expected waits', () => {
+  const table = section('docs/operate/waits.md', 'After a failure')
+  const rows = [...table.matchAll(/^\| (.+?) \|.*\| (\d+)(?:–(\d+))? \|$/gm)]
+  assert.notEqual(rows.length, 0)
+  for (const [, failure = '', least, most = least] of rows)
+    assert.deepEqual([Number(least), Number(most)], EXPECTED[failure]?.seconds, failure)
+})
+
+for (const [failure, { seconds: stated }] of ROWS) {
   test(`${failure}: the wait is ${stated.join(' to ')} seconds`, () => {
     const { cases, shortened } = WAITS[failure] as Waits
     for (const [i, { isShared, range: [least, most] = stated, seconds }] of cases.entries()) {
