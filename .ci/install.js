@@ -41,7 +41,7 @@ export function npm(args, env = process.env) {
 }
 
 /**
- * `-O1` compiles in about half the time of better-sqlite3's `-O3`. The benchmark page has its cost. It would override a
+ * `-O1` compiles in about half the time of better-sqlite3's `-O3`. Takeovers cost about the same. It would override a
  * level in CPPFLAGS, so any flags of the user turn it off.
  */
 function compilerFlags() {
