@@ -60,7 +60,8 @@ function parse(
   if (document === undefined) return { settings: undefined, from: () => name }
 
   const error =
-    syntaxErrorOf(document) ?? (second && { offset: second.range[0], message: SECOND_DOCUMENT })
+    syntaxErrorOf(document, text) ??
+    (second && { offset: second.range[0], message: SECOND_DOCUMENT })
   if (error !== undefined && !isLenient)
     return { errors: [errorAt(at(error.offset), error.message)] }
   const values = valuesOf(document, lines)

@@ -47,12 +47,14 @@ const ADVICE: Partial<Record<ErrorCode, string>> = {
 }
 
 /** The first error, if any. Most others are its consequences. */
-export function syntaxErrorOf({ errors, warnings }: Document.Parsed) {
+export function syntaxErrorOf({ errors, warnings }: Document.Parsed, text: string) {
   // The warnings are about unknown tags and ambiguous anchors.
   const error = errors[0] ?? warnings[0]
   if (error === undefined) return undefined
+  const offset = error.pos[0]
+  if (text.startsWith('```', offset)) return { offset, message: 'remove the Markdown code fence' }
   const parts = [`not valid YAML: ${syntaxMessage(error)}`, ADVICE[error.code]]
-  return { offset: error.pos[0], message: parts.filter(Boolean).join('; ') }
+  return { offset, message: parts.filter(Boolean).join('; ') }
 }
 
 /** Throws if an alias cannot be expanded. */

@@ -840,6 +840,7 @@ describe('files', () => {
       ['routes: [\n  a\n', 3, /end with a \]/],
       ['upstream: {url: "http://h}\n', 2, /Missing closing "quote/],
       ['routes:\n- path: /a\n  scope: {job}/x\n', 3, /put quotes around/],
+      ['```yaml\nlisten: h:1\n```\n', 1, /Markdown code fence/],
       ['listen: @h\n', 1, /put quotes around/],
       ['listen: a: b\n', 1, /put quotes around/],
       ['listen:1\nadmin: h:2\n', 1, /the colons/],
