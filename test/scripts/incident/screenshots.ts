@@ -10,7 +10,7 @@ try {
   )
   const browser = await startBrowser()
   ends.push(() => browser.close())
-  const page = await browser.newPage({ viewport: { width: 1200, height: 958 } })
+  const page = await browser.newPage({ viewport: { width: 1200, height: 876 } })
   await page.goto(`${adminUrl}#/jobs/17`)
   // By then the timeline shows how long the new owner waits.
   await page.getByText(/has had no response for (1[4-9]|2\d) s/).waitFor({ timeout: 60_000 })
