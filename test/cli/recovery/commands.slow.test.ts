@@ -251,5 +251,7 @@ test('while marks are lost, show does not say that a scope without a mark has ha
   await it.stop()
   putBack()
   await it.start()
-  await until(async () => (await show('/jobs/18'))?.message.includes('had no owner') === true)
+  await until(
+    async () => (await show('/jobs/18'))?.message.includes('before its first owner') === true,
+  )
 })

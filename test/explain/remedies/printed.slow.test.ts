@@ -324,7 +324,7 @@ staging('a write that has timed out: history lists it', TIMED_OUT, async (t, ter
   await it.send('PUT /jobs/18/hang', 1)
   await it.reload({})
   await it.repeat(5, 'PUT /jobs/17/state', 42)
-  assert.match(await follow(it, terminal, 'status', 'history'), /jobs\/18\/hang timeout/)
+  assert.match(await follow(it, terminal, 'status', 'history'), /jobs\/18\/hang: the API timed out/)
 })
 
 const PRUNED = { causes: ['below_floor'] }
