@@ -4,7 +4,7 @@
  */
 import type { Route } from '../../config/config.ts'
 import { unmatchedMode } from '../../core/routing/modes.ts'
-import { hasUnlisted } from '../../evidence/records/refusal-table.ts'
+import { hasUnlisted, routeKey } from '../../evidence/records/refusal-table.ts'
 import {
   NO_ROUTE,
   type Example,
@@ -32,16 +32,35 @@ function recordedRoute({ route, isPass }: RouteKey, { config }: Recorded): Route
     : config.routes.find(({ path, mode }) => path === route && mode !== 'pass')
 }
 
+/**
+ * Whether the group's writes came under other settings. If not, the proxy's own verdict holds: it
+ * rests on headers that the example lacks.
+ */
+function hadOtherSettings(group: RefusalGroup, { reports }: Recorded): boolean {
+  const key = routeKey(group)
+  return reports.some(
+    ({ records }) =>
+      records.digest !== reports[0]?.records.digest ||
+      records.routes.some(
+        (one) => (one.outdatedUntil ?? 0) >= group.until && routeKey(one) === key,
+      ),
+  )
+}
+
+const MODES = { refused: 'enforce', observed: 'observe', passed: 'pass' } as const
+
 /** `pass` if a setting now lets the group's writes pass in spite of their fault. */
 export function currentMode(group: RefusalGroup, evidence: Recorded): Mode {
   const { example, reason } = group
   const { config } = evidence
+  const isOutdated = hadOtherSettings(group, evidence)
+  // Whether an ambiguous write is forwarded also depends on the other routes.
+  if (!isOutdated && reason !== 'ambiguous') return MODES[group.handling]
   // The example says nothing about the paths of unlisted writes.
-  const route = hasUnlisted(group)
-    ? recordedRoute(group, evidence)
-    : currentRoute(example, group, evidence)
+  const isRerouted = isOutdated && !hasUnlisted(group)
+  const route = isRerouted ? currentRoute(example, group, evidence) : recordedRoute(group, evidence)
   if (route === undefined) {
-    const isUnmatched = hasUnlisted(group) ? reason === 'unmatched' : reason !== 'ambiguous'
+    const isUnmatched = isRerouted ? reason !== 'ambiguous' : reason === 'unmatched'
     if (isUnmatched) return unmatchedMode(config)
     // An ambiguous write is forwarded as long as no route enforces, and so is any unlisted one.
     const modes = new Set(config.routes.map(({ mode }) => mode))
@@ -72,7 +91,8 @@ export function groupsWithModes(evidence: Recorded): { group: RefusalGroup; mode
 
 /** The route that the group's writes lacked, if it has been added since. */
 export function addedRoute(group: RefusalGroup, evidence: Recorded): Route | undefined {
-  return group.route === NO_ROUTE && group.reason === 'unmatched'
+  const hadNoRoute = group.route === NO_ROUTE && group.reason === 'unmatched'
+  return hadNoRoute && hadOtherSettings(group, evidence)
     ? currentRoute(group.example, group, evidence)
     : undefined
 }

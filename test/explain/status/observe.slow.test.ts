@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import Database from 'better-sqlite3'
 import { retain } from '../../../src/base/sqlite-objects.ts'
 import { leased } from '../../support/lease/asks.ts'
-import { until } from '../../support/harness.ts'
+import { request, until } from '../../support/harness.ts'
 import { HOUR, JOBS, MINUTE, stage } from '../../support/explain/stage.ts'
 
 const OBSERVE = { observe: true }
@@ -102,4 +102,28 @@ test('with --declare, status says what each writer lacks, asks about reads, and 
     /POST \/query and POST \/runs\/search came without a token[^]* without --observe/,
   )
   it.assertOutput('declared')
+})
+
+test('a write that is refused only for its headers needs action, though its path alone would pass', async (t) => {
+  const cases = {
+    'a scope without a token': {
+      routes: [{ path: '/**', declare: ['backup'], missingToken: 'pass' }],
+      headers: { 'Fencing-Token-Scope': 'backup' },
+    },
+    'another method than that of a route that passes': {
+      routes: [{ path: JOBS, methods: ['POST'], mode: 'pass' }, { path: JOBS }],
+      headers: { 'X-HTTP-Method-Override': 'DELETE' },
+    },
+  }
+  for (const [name, { routes, headers }] of Object.entries(cases))
+    await t.test(name, async (t) => {
+      const it = await stage(t, { routes }, OBSERVE)
+      const write = { method: 'POST', path: '/jobs/17/state', headers }
+      assert.equal((await request(it.port, write)).status, 200)
+      await it.expect('warning not_enforcing', 'action refusals')
+      assert.match((await it.run('status')).text, /1 +would be refused/)
+
+      await it.restart({ routes }, {})
+      assert.ok((await request(it.port, write)).status >= 400)
+    })
 })
