@@ -4,13 +4,13 @@ import { link, lstat, open, rename, rm, stat, type FileHandle } from 'node:fs/pr
 import type { IncomingMessage } from 'node:http'
 import { basename, dirname, join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
-import { codeOf, messageOf } from '../../base/errors.ts'
-import type { Explanation, Step } from '../../base/explanation.ts'
-import { generationSteps } from '../../model/no-store-advice.ts'
-import { quoted } from '../../base/shell.ts'
-import { STOP_PROXY, THEN_ITS_STEPS } from '../../model/stop-advice.ts'
-import { findUnexpanded, explainUnexpanded } from '../../config/unexpanded.ts'
-import { CommandError } from '../admin-client.ts'
+import { codeOf, messageOf } from '../../../base/errors.ts'
+import type { Explanation, Step } from '../../../base/explanation.ts'
+import { generationSteps } from '../../../model/no-store-advice.ts'
+import { quoted } from '../../../base/shell.ts'
+import { STOP_PROXY, THEN_ITS_STEPS } from '../../../model/stop-advice.ts'
+import { findUnexpanded, explainUnexpanded } from '../../../config/unexpanded.ts'
+import { CommandError } from '../../admin-client.ts'
 
 export const TO_OUTPUT = { name: 'backup', rest: '- > FILE' }
 

@@ -1,11 +1,11 @@
 /** `fencing-proxy status`: what the proxy has seen of its deployment, and what to do. */
-import { commandLine, type Place } from '../../base/command.ts'
-import { describeStatus, summarizeStatus } from '../../explain/status/status.ts'
-import type { Overview } from '../../explain/views.ts'
-import type { AdminClient } from '../admin-client.ts'
-import type { Screen } from '../output/layout.ts'
-import { sanitizedJson } from '../output/sanitize.ts'
-import { showStatus } from '../output/status.ts'
+import { commandLine, type Place } from '../../../base/command.ts'
+import { describeStatus, summarizeStatus } from '../../../explain/status/status.ts'
+import type { Overview } from '../../../explain/views.ts'
+import type { AdminClient } from '../../admin-client.ts'
+import type { Screen } from '../../output/layout.ts'
+import { sanitizedJson } from '../../output/sanitize.ts'
+import { showStatus } from '../../output/status.ts'
 
 export const STATUS_HELP = `Example, to learn what to fence, and when to enforce:
   fencing-proxy serve --upstream http://127.0.0.1:9000 --observe

@@ -1,0 +1,37 @@
+/** `fencing-proxy backup`. */
+import type { IncomingMessage } from 'node:http'
+import { pipeline } from 'node:stream/promises'
+import { describeBackup, saveBackup, TO_OUTPUT } from './backup-file.ts'
+import { showExplanation } from '../../output/explanation.ts'
+import { CommandError, RefusedError, AdminClient } from '../../admin-client.ts'
+import type { AdminRun } from './run.ts'
+
+export async function backup(it: AdminRun, file: string, force: boolean): Promise<void> {
+  const { host, proxy } = it
+  const copy = () => openBackup(proxy)
+  if (file === '-') {
+    if (host.screen.columns !== undefined) {
+      const steps = [{ text: 'Name a file, or redirect the output:', command: TO_OUTPUT }]
+      throw new CommandError({ fact: 'a terminal cannot show a backup', steps }, true)
+    }
+    await pipeline(await copy(), host.output, { end: false })
+    // The shell created the file, which is world-readable with the usual umask.
+    host.note('Keep this copy of the store private (chmod 600): it has the key that seals tokens.')
+    return
+  }
+  const size = await saveBackup(copy, file, force, host)
+  host.note(showExplanation(describeBackup(file, size), it.place))
+}
+
+async function openBackup(proxy: AdminClient): Promise<IncomingMessage> {
+  try {
+    return await proxy.open({ path: '/backup', timeoutMs: COPY_MS })
+  } catch (error) {
+    if (!(error instanceof RefusedError) || error.status !== 503) throw error
+    // The title calls the store unavailable, even if only the space for its copy is missing.
+    throw new CommandError({ fact: 'no backup was written', notes: [error.detail] })
+  }
+}
+
+/** The proxy may need this long before it sends the first byte of a large store. */
+const COPY_MS = 600_000
