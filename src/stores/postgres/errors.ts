@@ -23,9 +23,9 @@ export class ConnectError extends StoreError {
 const REMEDIES: Readonly<Record<string, string>> = {
   '28P01': 'Check the password in store.passwordFile or store.secret',
   '42501':
-    'Let an administrator run the SQL that `fencing-proxy store schema --role ROLE` prints for this configuration',
+    'Let an administrator run the SQL that `fencing-proxy store schema --role ROLE` prints with the same --config as the proxy',
   '42P01':
-    'Let an administrator run the SQL that `fencing-proxy store schema` prints for this configuration',
+    'Let an administrator run the SQL that `fencing-proxy store schema` prints with the same --config as the proxy',
   '54000': 'A scope must be shorter than about 2,600 bytes',
   FP001: "Run: ALTER ROLE … SET default_transaction_isolation = 'read committed'",
   FP002:

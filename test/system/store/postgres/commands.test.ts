@@ -1,4 +1,7 @@
-/** A command in a store's error works as printed, wherever the proxy shows that error. */
+/**
+ * A command in a store's error works as the error describes it, wherever the proxy shows that error.
+ * The error names no path, because the probes show it to other hosts.
+ */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import path from 'node:path'
@@ -28,10 +31,14 @@ test(
       printed = /`fencing-proxy (store schema.*?)`/.exec(output)?.[1] ?? ''
       return printed !== ''
     })
-    assert.equal(printed, `store schema --config ${proxy.file} --role ROLE`)
+    assert.equal(printed, 'store schema --role ROLE')
 
-    const args = printed.replace('ROLE', 'guest').split(' ')
-    const { stdout } = await run(process.execPath, [CLI, ...args], { cwd: path.sep })
+    const args = [CLI, ...printed.replace('ROLE', 'guest').split(' ')]
+    const elsewhere = { cwd: path.sep }
+    await assert.rejects(run(process.execPath, args, elsewhere), {
+      stderr: /If the proxy uses PostgreSQL.*the same\s+--config/s,
+    })
+    const { stdout } = await run(process.execPath, [...args, '--config', proxy.file], elsewhere)
     await server.sql(stdout)
     await run(process.execPath, [CLI, 'store', 'init', '--config', proxy.file])
     await until(async () => (await write(proxy.port, 1)).status === 200)
@@ -46,7 +53,8 @@ test(
       'prune /jobs/ --unused-for 30d --below 5 --dry-run',
     ]) {
       const { output } = await command(proxy, line)
-      assert.ok(output.includes(`\`fencing-proxy ${printed}\``), `${line}: ${output}`)
+      const advice = `\`fencing-proxy ${printed}\` prints with the same --config as the proxy`
+      assert.ok(output.replace(/\s+/g, ' ').includes(advice), `${line}: ${output}`)
     }
   },
 )
