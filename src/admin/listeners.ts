@@ -1,9 +1,10 @@
 import { once } from 'node:events'
-import { mkdir, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import { connect } from 'node:net'
 import { resolve } from 'node:path'
 import { codeOf, messageOf } from '../base/errors.ts'
+import { makeFolder } from '../base/folder.ts'
 import { ListenError, listen } from '../http/net/sockets.ts'
 import { shortSocketPath } from './socket-path.ts'
 
@@ -38,7 +39,7 @@ export class AdminListeners {
 
   /** Creates the socket in `folder`. Rejects with a message for the operator. */
   async openSocket(folder: string, { isAbsolute = false } = {}): Promise<void> {
-    await mkdir(resolve(folder), { recursive: true }).catch((error: unknown) => {
+    await makeFolder(resolve(folder)).catch((error: unknown) => {
       throw new ListenError(`cannot create the directory ${folder} (${messageOf(error)})`)
     })
     // On a slow disk, the proxy may have stopped by now, and the next process needs the path.

@@ -3,6 +3,7 @@ import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'n
 import { setTimeout as sleep } from 'node:timers/promises'
 import { resultWithin, type Clock } from '../base/clock.ts'
 import { messageOf } from '../base/errors.ts'
+import { FOLDER_WITHIN_MS } from '../base/folder.ts'
 import { PAGE } from '../base/paths.ts'
 import { largestBufferBytes } from '../config/buffer.ts'
 import { AddressInUseError } from '../http/net/sockets.ts'
@@ -112,9 +113,6 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
 }
 
 const ASK_HOLDER_MS = 100
-
-/** How long a start waits for a directory. A hanging disk must not block it. */
-export const FOLDER_WITHIN_MS = 1_000
 
 const NO_COMMANDS =
   'the admin commands (fencing-proxy show, release, backup …) cannot reach this proxy'

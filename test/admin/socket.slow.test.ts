@@ -173,7 +173,7 @@ describe('the socket in the data directory', () => {
   })
 
   test('a directory that cannot be created disables only the socket', async (t) => {
-    const proxy = await start(t, {}, '/dev/null/nothing')
+    const proxy = await start(t, {}, '/proc/nothing')
     assert.equal(proxy.events('admin_socket_missing').length, 1)
     assert.equal((await write(proxy.port, 1)).status, 200)
   })
@@ -183,12 +183,12 @@ describe('the socket in the data directory', () => {
       JSON.stringify(
         (await start(t, { fence: { bufferBytes } }, data)).events('admin_socket_missing'),
       )
-    for (const data of ['/dev/null/nothing', process.execPath]) {
+    for (const data of ['/proc/nothing', process.execPath]) {
       assert.match(await warningOf(1e7, data), /large uploads get 503.*writable for this user/)
     }
     const inUse = (await start(t)).config.data
     assert.match(await warningOf(1e7, inUse), /cannot reach this proxy"/)
-    assert.match(await warningOf(0, '/dev/null/nothing'), /cannot reach this proxy"/)
+    assert.match(await warningOf(0, '/proc/nothing'), /cannot reach this proxy"/)
   })
 })
 

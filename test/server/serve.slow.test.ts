@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { once } from 'node:events'
-import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import type { ServerResponse } from 'node:http'
 import net from 'node:net'
 import path from 'node:path'
@@ -24,6 +24,8 @@ import { startHoldingUpstream } from '../support/holding.ts'
 import { runProgram, startProgram, type Program } from '../support/program.ts'
 
 /** The program as an operator meets it: start, stop, signals, exit codes, and what it says of them. */
+
+const noProc = !existsSync('/proc/self')
 
 const HELD = { path: '/jobs/17/held' }
 
@@ -131,13 +133,11 @@ describe('start', { concurrency: 2 }, () => {
     assert.equal((await write(first.port, 41)).status, 200)
   })
 
-  test('a data folder that cannot be made is reported clearly', async (t) => {
+  test('a data folder that cannot be made is reported clearly', { skip: noProc }, async (t) => {
     const upstream = await startUpstream(t)
-    const link = path.join(await temporaryFolder(t), 'link')
-    symlinkSync('unmounted', link)
-    const settings = { store: { path: `${link}/data/fence.db`, create: 'always' } } as const
+    const settings = { store: { path: '/proc/fencing/fence.db', create: 'always' } } as const
     const program = await runProgram(t, upstream.url, { settings })
-    await failsWithMessage(program, /no folder can be created there; .*check the path/)
+    await failsWithMessage(program, /no folder can be created there; check the path/)
   })
 
   test('a damaged store is reported clearly and left as it is', async (t) => {

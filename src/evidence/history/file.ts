@@ -1,16 +1,8 @@
-import {
-  chmodSync,
-  closeSync,
-  mkdirSync,
-  openSync,
-  renameSync,
-  rmSync,
-  statSync,
-  statfsSync,
-} from 'node:fs'
+import { chmodSync, closeSync, openSync, renameSync, rmSync, statSync, statfsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import Database from 'better-sqlite3'
 import { codeOf, messageOf } from '../../base/errors.ts'
+import { makeFolderSync } from '../../base/folder.ts'
 import { isPipe } from '../../base/regular-file.ts'
 import { retain } from '../../base/sqlite-objects.ts'
 import {
@@ -168,7 +160,7 @@ export class HistoryFile {
   }
 
   #openFile(): Database.Database {
-    if (this.#mustCreateFolder) mkdirSync(resolve(this.#limits.folder), { recursive: true })
+    if (this.#mustCreateFolder) makeFolderSync(resolve(this.#limits.folder))
     this.#mustCreateFolder = false
     return openFile(this.#path)
   }

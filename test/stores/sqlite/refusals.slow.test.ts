@@ -149,16 +149,18 @@ describe('an SQLite store does not open, and says why', () => {
     assert.equal(readFileSync(file, 'utf8'), 'not a folder')
   })
 
-  test('an SQLite store does not open, and does not hang, where no folder can be created', async () => {
-    const link = newPath()
-    symlinkSync('unmounted', link)
-    for (const path of [`${link}/fence.db`, `${link}/deep/er/fence.db`]) {
-      await refuses(path, [
-        /cannot be created, because no folder can be created there/,
-        /check the path/,
-      ])
-    }
-  })
+  test(
+    'an SQLite store does not open, and does not hang, where no folder can be created',
+    { skip: !existsSync('/proc/self') },
+    async () => {
+      for (const path of ['/proc/fencing/fence.db', '/proc/fencing/deep/er/fence.db']) {
+        await refuses(path, [
+          /cannot be created, because no folder can be created there/,
+          /check the path/,
+        ])
+      }
+    },
+  )
 
   test('an SQLite store does not open if its file is not a database', async () => {
     for (const content of ['x', 'not a database\n'.repeat(1000)]) {

@@ -1,7 +1,8 @@
 /** The memory and the disk that the buffered bodies of a proxy share. */
 import { randomUUID } from 'node:crypto'
-import { mkdir, open, statfs, unlink, type FileHandle } from 'node:fs/promises'
-import { join, resolve } from 'node:path'
+import { open, statfs, unlink, type FileHandle } from 'node:fs/promises'
+import { join } from 'node:path'
+import { makeFolder } from '../../../base/folder.ts'
 
 /** The disk space that is kept free for the store. At most a quarter of the disk is reserved. */
 export const RESERVED_BYTES = 256 * 1024 ** 2
@@ -33,7 +34,7 @@ export class SpoolSpace {
 
   /** Creates a file without a name, which a crash cannot leave behind. */
   async createFile(): Promise<FileHandle> {
-    await mkdir(resolve(this.#folder), { recursive: true })
+    await makeFolder(this.#folder)
     const path = join(this.#folder, `buffer-${randomUUID()}`)
     const file = await open(path, 'wx+', 0o600)
     try {
@@ -47,7 +48,7 @@ export class SpoolSpace {
 
   /** The free space that buffers may use. */
   async spareBytes(): Promise<number> {
-    await mkdir(resolve(this.#folder), { recursive: true })
+    await makeFolder(this.#folder)
     const { bsize, blocks, bavail } = await statfs(this.#folder)
     // A file system without a size limit reports no blocks.
     if (blocks === 0) return Infinity
