@@ -2,7 +2,7 @@
  * Starts and stops the storage of the records and the checks of the marks, and builds this
  * replica's report.
  */
-import type { HistoryReport, RecordedReport } from '../explain/findings/evidence.ts'
+import type { HistoryReport, RecordedReport } from './report.ts'
 import { within, type Clock } from '../base/clock.ts'
 import { checkClientCertificates } from './client-certificates.ts'
 import { RecordKeeper } from './records/keeper.ts'

@@ -12,16 +12,12 @@ import {
 import { LEASE_ENDS, TAKES_OVER } from '../../explain/scope/entries.ts'
 import { farBehindIn, highMarkOf, suspectsIn } from '../../explain/scope/high-mark.ts'
 import { conclude } from '../../explain/findings/conclude.ts'
-import {
-  settingsOf,
-  type Evidence,
-  type HistoryReport,
-  type ReplicaReport,
-} from '../../explain/findings/evidence.ts'
+import { settingsOf, type Evidence, type ReplicaReport } from '../../explain/findings/evidence.ts'
 import { listDeclaredNames } from '../../explain/findings/topics/names.ts'
 import { countRefused, createRouteTable } from '../../explain/findings/route-table.ts'
 import { failuresIn } from '../../explain/findings/topics/sources.ts'
 import { classifyStale, isUndoneBy } from '../../explain/findings/wrong-marks.ts'
+import type { HistoryReport } from '../../evidence/report.ts'
 import type { Trouble } from '../../evidence/trouble.ts'
 import type { AdminContext } from '../dependencies.ts'
 import { askAll } from '../peers/client.ts'

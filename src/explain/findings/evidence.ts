@@ -1,4 +1,3 @@
-import type { Condition } from '../../model/conditions.ts'
 import { NIGHTLY_MS } from '../../base/duration.ts'
 import { groupBy, maxBy, unique } from '../../base/lists.ts'
 import type { Config } from '../../config/config.ts'
@@ -7,8 +6,8 @@ import type { OtherSession } from '../../core/fence/replica/status.ts'
 import type { reportFencing } from '../routes/fencing-settings.ts'
 import type { Routes } from '../../core/routing/route.ts'
 import type { HistoryEntry } from '../../evidence/history/history.ts'
-import type { PossibleLoss } from '../../evidence/marks/possible-resets.ts'
-import type { Example, Records, RouteRecord } from '../../evidence/records/types.ts'
+import type { HistoryReport, RecordedReport } from '../../evidence/report.ts'
+import type { Example, RouteRecord } from '../../evidence/records/types.ts'
 import type { TroubleCode } from '../../evidence/trouble.ts'
 import type { ReplicaView, ScopeView, Settings } from '../views.ts'
 import type { WriteExample, Writer } from './finding.ts'
@@ -23,21 +22,10 @@ export type ReplicaReport = RecordedReport &
     readonly openWrites?: number
   }
 
-export interface RecordedReport {
-  readonly records: Records
-  readonly conditions: readonly Condition[]
-  readonly possibleLosses: readonly PossibleLoss[]
-}
-
 /** Why the replica refuses some requests, if it does. */
 type StoreReport =
   | { readonly storeTrouble: string; readonly storeCode: TroubleCode }
   | { readonly storeTrouble?: undefined; readonly storeCode?: undefined }
-
-/** Why the records of its earlier runs are missing, if they are. */
-export type HistoryReport =
-  | { readonly historyTrouble: string; readonly historyCode: TroubleCode }
-  | { readonly historyTrouble?: undefined; readonly historyCode?: undefined }
 
 /** The records, and the settings to judge them by. Times are ms since 1970. */
 export interface Recorded {

@@ -1,0 +1,16 @@
+/** What a replica reports of its evidence. All values are JSON. */
+import type { Condition } from '../model/conditions.ts'
+import type { PossibleLoss } from './marks/possible-resets.ts'
+import type { Records } from './records/types.ts'
+import type { TroubleCode } from './trouble.ts'
+
+export interface RecordedReport {
+  readonly records: Records
+  readonly conditions: readonly Condition[]
+  readonly possibleLosses: readonly PossibleLoss[]
+}
+
+/** Why the records of its earlier runs are missing, if they are. */
+export type HistoryReport =
+  | { readonly historyTrouble: string; readonly historyCode: TroubleCode }
+  | { readonly historyTrouble?: undefined; readonly historyCode?: undefined }
