@@ -7,6 +7,8 @@ import type { Procedure, Step } from '../../base/explanation.ts'
 export interface Advice extends Step, Procedure {
   /** Background, and other choices. */
   readonly why?: string | undefined
+  /** Replaces `text` in the forms that print all notes. */
+  readonly besideNotes?: string
   /** Set if this step continues the remedy of the step before it. */
   readonly isNextStep?: true
   /** Set if the advice is to do nothing. Leave it out next to other advice that needs action. */

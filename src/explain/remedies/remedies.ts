@@ -144,11 +144,11 @@ const OF_CLIENTS: Readonly<Record<string, Remedy>> = {
       command: { name: 'history', rest: '--since 1h' },
     },
   ],
-  unmatched: ({ who }) => [
-    {
-      text: `If the writes of ${who} are yours, correct their URL, or add a route: see "Notes" in status --verbose. ${KEEP_SCOPES}`,
-    },
-  ],
+  unmatched: ({ who }) => {
+    const see = (notes: string) =>
+      `If the writes of ${who} are yours, correct their URL, or add a route: see ${notes}. ${KEEP_SCOPES}`
+    return [{ text: see('"Notes" in status --verbose'), besideNotes: see('"Notes"') }]
+  },
   repeated: ({ who }) => [
     {
       text: `${ifStill(who, 'reuse')} tokens, make the job use a new one for each write.`,

@@ -58,7 +58,7 @@ export function describeStatus(overview: Overview, linksScopes = false): Status 
     routes: describeRoutes(overview.routes, FULL, now),
     names: describeNames(overview.names ?? [], FULL, now),
     notes: describeAll(notes, overview),
-    advice,
+    advice: advice.map((step) => ({ ...step, text: step.besideNotes ?? step.text })),
   }
 }
 

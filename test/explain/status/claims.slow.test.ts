@@ -167,7 +167,7 @@ describe('the short form', () => {
     await it.repeat(12, 'POST /import', 51)
     assert.match((await it.run('status')).text, /see "Notes" in status --verbose/)
     const { text } = await it.run('status --verbose')
-    assert.match(text, /\nNotes\n.*\n.*first stop the workers[^]*see "Notes"/)
+    assert.match(text, /\nNotes\n.*\n.*first stop the workers[^]*see "Notes"\./)
   })
 
   for (const observe of [true, false]) {
