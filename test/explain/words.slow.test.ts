@@ -42,8 +42,8 @@ describe('words', () => {
   })
 
   it('make commands that a shell takes as they are meant', () => {
-    assert.equal(command('release', '/jobs/17'), 'fencing-proxy release /jobs/17')
-    assert.equal(command('release', '-rf'), "fencing-proxy release -- '-rf'")
+    assert.equal(commandLine(command('release', '/jobs/17')), 'fencing-proxy release /jobs/17')
+    assert.equal(commandLine(command('release', '-rf')), "fencing-proxy release -- '-rf'")
     const scopes = [
       '/a b',
       "/it's",

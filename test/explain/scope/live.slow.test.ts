@@ -1,6 +1,8 @@
 /** Diagnoses of what a real proxy has recorded. */
 import assert from 'node:assert/strict'
 import { test, type TestContext } from 'node:test'
+import { showAdvice } from '../../../src/cli/output/status.ts'
+import { describeScopeStatus } from '../../../src/explain/status/of-scope.ts'
 import { diagnosisOf } from '../../../src/explain/scope/diagnosis.ts'
 import { historyLinesOf } from '../../../src/explain/scope/history-lines.ts'
 import { situationOf } from '../../../src/explain/scope/situation.ts'
@@ -22,6 +24,7 @@ import { getJson } from '../../support/admin/ask.ts'
 import { giveUp } from '../../support/admin/give-up.ts'
 import { summaryOf } from '../../support/explain/concluded.ts'
 
+const SCREEN = { columns: undefined, colours: false }
 const FENCE = { settleMs: 60_000, takeoverTimeoutMs: 60_000 }
 const MINUTE = 60_000
 const TIMESTAMP = 1_700_000_000
@@ -41,7 +44,10 @@ async function look(proxy: { adminPort: number }, laterMs = 0) {
     ...summaryOf(overview),
     ...situationOf(view, overview.settings, now),
     verdict: verdict.map((part) => (typeof part === 'string' ? part : part.text)).join(''),
-    advice: JSON.stringify(advice),
+    advice: showAdvice(describeScopeStatus(view, advice, overview).advice, {}, SCREEN).replaceAll(
+      '\n',
+      ' ',
+    ),
   }
 }
 
