@@ -300,7 +300,7 @@ describe('no output contains a secret in an invalid value', () => {
     const starts = ['!', '!a!', '*', '|', '>', '@', '%', '[', '"', '"a"', ']', 'a: ']
     for (const value of [...starts.map((start) => start + MARK), `"\\U${MARK}abcd"`, PEM]) {
       const text = `store:\n  type: postgres\n  passwordFile: ${value}\n`
-      assertSafe(await outputOf(t, text), 'line \\d')
+      assertSafe(await outputOf(t, text), 'line 3|fencing.yaml:[34]:')
       assert.ok(!injected(text).includes(MARK), injected(text))
     }
     for (const pair of [`passwordFile:${MARK}`, `passwordFile: a,${MARK}`]) {

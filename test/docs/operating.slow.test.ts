@@ -67,7 +67,7 @@ test('a diagnosis begins with the status of a proxy whose API is down', async (t
   const it = await stage(t)
   await it.repeat(40, 'PUT /jobs/17/state', 42)
   it.api.server.close()
-  await it.repeat(12, 'PUT /jobs/17/state', 42)
+  await it.repeat(35, 'PUT /jobs/17/state', 42)
   await assertTranscript(
     section(DIAGNOSIS, 'Begin with `status`').replace(':9000', `:${it.api.port}`),
     onStage(it),
