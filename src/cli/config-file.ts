@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Reloaded } from '../explain/views.ts'
 import type { Conditions } from '../model/conditions.ts'
+import { commandLine } from '../base/command.ts'
 import { asError } from '../base/errors.ts'
 import { readRegularFile } from '../base/regular-file.ts'
 import type { Config, Loaded } from '../config/config.ts'
@@ -124,10 +125,11 @@ export class ConfigFile {
     if (isDeepStrictEqual(content, previous)) return
     const remedy = loaded.ok ? 'to apply it,' : 'correct its errors, then'
     const errors = loaded.ok ? '' : ', and has errors'
+    const reload = commandLine({ name: 'reload' }, conditions.place)
     conditions.raise(
       'configChanged',
       { event: 'config_changed', file, ...(!loaded.ok && { mistakes: content }) },
-      `the configuration file differs from the settings in use; ${remedy} run: fencing-proxy reload`,
+      `the configuration file differs from the settings in use; ${remedy} run: ${reload}`,
       { cause: `the file ${file} differs from the settings in use${errors}` },
     )
   }

@@ -4,6 +4,7 @@
  * the warnings that are logged without a condition.
  */
 import { monotonicClock, within } from '../base/clock.ts'
+import type { Place } from '../base/command.ts'
 import { NIGHTLY_MS } from '../base/duration.ts'
 import { stepsInOneLine } from '../base/explanation.ts'
 import type { Log } from '../base/log.ts'
@@ -55,12 +56,15 @@ interface Raised {
 
 export class Conditions {
   readonly log: Log
+  /** For the commands that a line suggests. */
+  readonly place: Place
   readonly #raised = new Map<string, Raised>()
   /** Maps each check to its run in progress, if any. A check that hangs is not started again. */
   readonly #checks = new Map<Check, Promise<void> | undefined>()
 
-  constructor(log: Log) {
+  constructor(log: Log, place: Place = {}) {
     this.log = log
+    this.place = place
   }
 
   /** Logs the line, and reports the condition until it is cleared. */

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Admin } from '../admin/server.ts'
-import { commandLine, type Place } from '../base/command.ts'
+import { commandLine } from '../base/command.ts'
 import type { Conditions } from '../model/conditions.ts'
 import { ignoreStoreError, type EmbeddedStore } from '../core/store/store.ts'
 
@@ -14,7 +14,6 @@ export class StoreFiles {
   readonly #store: EmbeddedStore
   readonly #conditions: Conditions
   readonly #admin: Admin
-  readonly #place: Place
   #change: string | undefined
   /**
    * The admin socket may have been removed with the data directory. If the directory is moved back,
@@ -23,8 +22,7 @@ export class StoreFiles {
   #mayLackSocket = false
   #isStopped = false
 
-  constructor(store: EmbeddedStore, conditions: Conditions, admin: Admin, place: Place) {
-    this.#place = place
+  constructor(store: EmbeddedStore, conditions: Conditions, admin: Admin) {
     this.#store = store
     this.#conditions = conditions
     this.#admin = admin
@@ -66,7 +64,7 @@ export class StoreFiles {
       return
     }
     const cause = `the file ${change} while the proxy runs. A restart would lose marks, so that stale tokens pass`
-    const backup = commandLine({ name: 'backup', rest: 'FILE' }, this.#place)
+    const backup = commandLine({ name: 'backup', rest: 'FILE' }, this.#conditions.place)
     const message = `${cause}: first run "${backup}"`
     this.#conditions.raise('storeFileChanged', { event: 'store_warning' }, message, { cause })
   }

@@ -5,6 +5,7 @@
  * highest token, or a resume has put the floor above that token. A write in a new generation
  * protects only its own scope.
  */
+import { commandLine } from '../../base/command.ts'
 import type { Conditions } from '../../model/conditions.ts'
 import { groupBy } from '../../base/lists.ts'
 import { formatToken, parseToken } from '../../model/token.ts'
@@ -56,7 +57,6 @@ const LOST =
   'the history knows higher tokens than the store, and no reset or prune explains that: marks were lost'
 const POSSIBLY_LOST =
   'the history knows higher tokens than the store, and this replica cannot tell whether a reset on another machine explains that. If none does, marks were lost, so stale tokens can pass again'
-const RECOVERY = '"fencing-proxy status" has the steps that lock old owners out'
 
 /**
  * Times are ms since 1970. Calls must not overlap. The methods reject if the store or the history
@@ -151,8 +151,9 @@ export class LostMarksCheck {
 
   #warn([first]: readonly { readonly scope: string }[], what: string): void {
     if (first === undefined) return
-    const { log } = this.#dependencies.conditions
-    log.warn({ event: 'store_warning', scope: first.scope }, `${what}. ${RECOVERY}`)
+    const { log, place } = this.#dependencies.conditions
+    const recovery = `"${commandLine({ name: 'status' }, place)}" has the steps that lock old owners out`
+    log.warn({ event: 'store_warning', scope: first.scope }, `${what}. ${recovery}`)
   }
 
   async #recheck(): Promise<void> {

@@ -2,6 +2,7 @@
  * Reports the renames after which the proxy cannot raise the new scopes, because their names come
  * from a header or the query. The history keeps neither.
  */
+import { commandLine } from '../../base/command.ts'
 import * as z from 'zod'
 import { ALREADY_LOGGED, type Conditions } from '../../model/conditions.ts'
 import { NIGHTLY_MS } from '../../base/duration.ts'
@@ -75,7 +76,7 @@ export class UnraisedScopes {
     conditions.raise(
       'scopesRenamed',
       { event: 'scopes_renamed', routes: unraised.map(({ route }) => route) },
-      'these routes have new scopes that depend on a header or the query, so the proxy cannot raise them, and stale tokens can pass again; "fencing-proxy status" says what to do',
+      `these routes have new scopes that depend on a header or the query, so the proxy cannot raise them, and stale tokens can pass again; "${commandLine({ name: 'status' }, conditions.place)}" says what to do`,
       {
         cause: `the route ${first.route} has new scopes that depend on the query or on a header, such as the Destination of a MOVE, which the history does not keep. So the proxy cannot raise them, and tokens below ${first.token}, the mark of ${first.from}, can pass`,
         since: first.at,
