@@ -131,7 +131,7 @@ describe('the packages', { timeout: 900_000 }, () => {
         /^npm (install --global .*) git\+file:/m.exec(
           readFileSync('docs/start/install.md', 'utf8'),
         ) ?? assert.fail('the manual lacks the command')
-      const args = [...flags.split(' '), '--prefix', prefix, '--prefer-offline', '--no-audit']
+      const args = [...flags.split(' '), '--prefix', prefix, '--no-audit']
       const url = `git+file://${process.cwd()}`
       const { stderr } = await promisify(execFile)('npm', [...args, url], { cwd: prefix, env })
       // npm prints this if two of its processes unpack into one folder. See `prepare.js`.
