@@ -1,5 +1,4 @@
 import pino, { type DestinationStream, type Logger } from 'pino'
-import { monotonicClock, within } from './clock.ts'
 
 /**
  * The log: JSON lines on stdout, each with an `event`. Callers list every property that they log.
@@ -12,7 +11,7 @@ export function createLog(level: string, destination: DestinationStream): Log {
     {
       level,
       base: null,
-      timestamp: pino.stdTimeFunctions.isoTime,
+      timestamp: times(),
       formatters: { level: (label) => ({ level: label }) },
       serializers: { err: describe },
     },
@@ -20,18 +19,33 @@ export function createLog(level: string, destination: DestinationStream): Log {
   )
 }
 
+/**
+ * Like pino's `isoTime`, but cached for each millisecond. Formatting the time is a quarter of the
+ * cost of a line, and a burst of takeovers logs many lines per millisecond.
+ */
+function times(): () => string {
+  let last = NaN
+  let text = ''
+  return () => {
+    const now = Date.now()
+    if (now !== last) text = `,"time":"${new Date(now).toISOString()}"`
+    last = now
+    return text
+  }
+}
+
 /** How long an exiting process waits for its last lines to be written. */
 const FLUSH_WITHIN_MS = 1_000
 
-/** Lines are buffered up to this many bytes, or for `BUFFER_MS`. */
-const BUFFER_SIZE = 4_096
+/** Lines are buffered up to this many characters, or for `BUFFER_MS`. */
+const BUFFER_SIZE = 16_384
 const BUFFER_MS = 100
 
 /** How many bytes are kept in memory while nobody reads stdout. */
 const MAX_UNREAD = 16 * 1024 * 1024
 
 /**
- * A log on stdout that does not block the event loop. It buffers about 4 KiB for at most 100 ms,
+ * A log on stdout that does not block the event loop. It buffers about 16 KiB for at most 100 ms,
  * because a system call for each line would cost more than refusing a request. Await `flush` before
  * the process exits. It takes at most a second, even if stdout is blocked.
  *
@@ -46,20 +60,40 @@ export function stdoutLog(level: string): { log: Log; flush: () => Promise<void>
   const destination = pino.destination({
     dest,
     sync: false,
-    minLength: BUFFER_SIZE,
-    periodicFlush: BUFFER_MS,
+    minLength: 1,
     maxWrite: 65_536,
     maxLength: MAX_UNREAD,
   })
   destination.on('error', () => undefined)
   // pino calls `flushSync` at exit. If nobody reads stdout, that call would retry forever.
   destination.flushSync = () => undefined
-  const flushOnce = () => new Promise<void>((resolve) => destination.flush(() => resolve()))
-  const flush = async () => {
-    // The first flush may only wait for a write that has already begun.
-    await within(monotonicClock, FLUSH_WITHIN_MS, flushOnce().then(flushOnce))
+  // The destination could buffer the lines itself, but it measures its whole buffer for each line,
+  // which adds about 4 % to a takeover's CPU time. Its timer also writes while the proxy is idle.
+  let buffer = ''
+  let passing: NodeJS.Timeout | undefined
+  const pass = () => {
+    clearTimeout(passing)
+    passing = undefined
+    if (buffer !== '') destination.write(buffer)
+    buffer = ''
   }
-  return { log: createLog(level, destination), flush }
+  const lines: DestinationStream = {
+    write(line) {
+      buffer += line
+      if (buffer.length >= BUFFER_SIZE) pass()
+      else passing ??= setTimeout(pass, BUFFER_MS)
+    },
+  }
+  const flush = () =>
+    new Promise<void>((resolve) => {
+      pass()
+      const timer = setTimeout(resolve, FLUSH_WITHIN_MS)
+      destination.flush(() => {
+        clearTimeout(timer)
+        resolve()
+      })
+    })
+  return { log: createLog(level, lines), flush }
 }
 
 /** An error as the log shows it: its message and its code, without the stack. */
