@@ -5,7 +5,7 @@ import { drawClockRates, inflictFaults } from './faults.ts'
 import { drawFeatures, type Feature } from './features.ts'
 import { Histories } from './findings/histories.ts'
 import { checkMerge } from './merge.ts'
-import { checkPromptness, checkRecovery, documentedWaitMs } from './progress.ts'
+import { checkPromptness, checkRecovery, documentedWaitMs, overdueWaitMs } from './progress.ts'
 import { playPruning } from './pruning.ts'
 import { resetWrongToken, resumeLostStore } from './recovery.ts'
 import { createRandom } from '../../support/simulation/seeds.ts'
@@ -145,7 +145,10 @@ async function play(simulation: Simulation): Promise<void> {
   trace.note(FAULT, 'the faults are over')
   simulation.isCalm = true
   cluster.isStoreSlow = false
+  const calmAt = machine.now
   await Promise.all([checkRecovery(simulation), ...workers])
+  // Each scope has got through on one route. A renamed route can still wait for an overdue write.
+  await machine.sleep(Math.max(0, calmAt + overdueWaitMs(simulation) - machine.now))
   await machine.sleep(
     documentedWaitMs(simulation) + simulation.onSlowestClock(simulation.longestTtlMs),
   )

@@ -47,6 +47,8 @@ export class LeastWait {
   readonly #now: () => number
   readonly #disruptions: Disruptions
   readonly #exchanges: Exchange[] = []
+  /** No owner must wait for these. But a renamed route may, if they are overdue. */
+  readonly #unfenced: Exchange[] = []
   readonly #reloads: { replica: number; at: number; limits: Limits }[] = []
   readonly #pauses: { replica: number; from: number; to: number }[] = []
 
@@ -60,6 +62,7 @@ export class LeastWait {
   began(write: Write, owned: readonly Ownership[], limits: Limits): ExchangeEvents {
     const exchange: Exchange = { write, owned, limits, beganAt: this.#now() }
     if (write.kind === 'fenced' || write.routes.includes('adopted')) this.#exchanges.push(exchange)
+    else this.#unfenced.push(exchange)
     const end = (outcome: Outcome, isByApi: boolean) =>
       void (exchange.end ??= { at: this.#now(), outcome, isByApi })
     return {
@@ -100,7 +103,8 @@ export class LeastWait {
 
   /** The longest limit of the writes that a replica may treat as overdue, and that the API has not ended. */
   get longestOverdueMs(): number {
-    const limitsMs = this.#exchanges.map(({ write, limits, beganAt, end }) => {
+    const exchanges = [...this.#exchanges, ...this.#unfenced]
+    const limitsMs = exchanges.map(({ write, limits, beganAt, end }) => {
       if (end?.isByApi === true) return 0
       const endedAt = end?.at ?? this.#now()
       const isLate = endedAt - beganAt > limits.responseTimeoutMs - TOLERANCE_MS
