@@ -42,9 +42,11 @@ interface Scopes {
 }
 
 /**
- * An approximate LRU cache of `limit` marks, in two generations. When the young map is full, it
- * becomes the old one. A mark that is not read before the next rotation is dropped, unless its
- * scope is busy.
+ * An approximate LRU cache in two generations. When the young map is full, it becomes the old one.
+ * A mark that is not read before the next rotation is dropped, unless its scope is busy.
+ *
+ * The young map is full when it has half of `limit`, and both maps together have `limit`. So up to
+ * `limit` scopes that are used in turn all stay, and at most 1.5 times as many idle ones.
  *
  * Instead of being dropped, up to `maxWarm` clear marks move to a third map, which keeps their
  * scopes warm. So an owner that writes rarely, or to many replicas in turn, needs no commit.
@@ -57,7 +59,7 @@ export class MarkCache {
   /** The idle clear marks, longest idle first. `ticks` counts the calls of `age`. */
   readonly #warm = new Map<string, { readonly mark: KnownMark; ticks: number }>()
   readonly #maxWarm: number
-  readonly #half: number
+  readonly #limit: number
   /**
    * How many marks of busy scopes the last rotation kept. They do not count towards the limit.
    * Otherwise every new mark could cause a rotation.
@@ -66,7 +68,7 @@ export class MarkCache {
   readonly #scopes: Scopes
 
   constructor(limit: number, maxWarm: number, scopes: Scopes) {
-    this.#half = limit / 2
+    this.#limit = limit
     this.#maxWarm = maxWarm
     this.#scopes = scopes
   }
@@ -83,19 +85,25 @@ export class MarkCache {
   }
 
   set(scope: string, mark: KnownMark): KnownMark {
-    if (this.#young.size >= this.#half + this.#kept && !this.#young.has(scope)) this.rotate()
+    if (!this.#young.has(scope)) {
+      this.#old.delete(scope)
+      if (this.#isFull) this.rotate()
+    }
     this.#young.set(scope, mark)
     if (this.#warm.size > 0) this.#warm.delete(scope)
     return mark
   }
 
+  get #isFull(): boolean {
+    const young = this.#young.size - this.#kept
+    return young >= this.#limit / 2 && young + this.#old.size >= this.#limit
+  }
+
   rotate(): void {
     const dropped = this.#old
-    const young = this.#young
-    this.#old = young
+    this.#old = this.#young
     this.#young = new Map()
     for (const [scope, mark] of dropped) {
-      if (young.has(scope)) continue
       if (mark.state === 'clear' && this.#maxWarm > 0) this.#warm.set(scope, { mark, ticks: 0 })
       else this.#dropUnlessBusy(scope, mark)
     }
@@ -130,7 +138,7 @@ export class MarkCache {
 
   *entries(): Iterable<[string, KnownMark]> {
     yield* this.#young
-    for (const entry of this.#old) if (!this.#young.has(entry[0])) yield entry
+    yield* this.#old
     for (const [scope, { mark }] of this.#warm) yield [scope, mark]
   }
 }

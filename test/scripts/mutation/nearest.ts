@@ -72,7 +72,11 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
   ],
   'src/core/fence/presences.ts': ['core/fence/fence', 'core/fence/replica/work'],
   'src/core/fence/once.ts': ['core/fence/fence'],
-  'src/core/fence/mark-cache.ts': ['core/fence/fence', 'core/fence/replica/work'],
+  'src/core/fence/mark-cache.ts': [
+    'core/fence/mark-cache',
+    'core/fence/fence',
+    'core/fence/replica/work',
+  ],
   'src/core/fence/pending.ts': ['core/fence/fence', 'core/fence/replica/work'],
   'src/core/fence/mark-lookup.ts': ['core/fence/fence'],
   'src/core/fence/ended-leases.ts': ['core/fence/ended-leases'],
