@@ -1,11 +1,15 @@
 /**
  * Detects that the sealing key of an SQLite store has changed since the last start. Tokens that
  * were sealed with the earlier key cannot pass.
+ *
+ * A migration copies the key, so the first key of a shared store is judged in the same way. Later
+ * ones explain nothing, because only a resume replaces the key there, and it also sets a floor.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import * as z from 'zod'
 import { NIGHTLY_MS } from '../../base/duration.ts'
-import { KEY_BYTES, type Store } from '../../core/store/store.ts'
+import { isMarker } from '../../core/store/metadata.ts'
+import { KEY_BYTES, type SharedStore, type Store } from '../../core/store/store.ts'
 import type { History } from '../history/history.ts'
 import { SavedState } from './saved-state.ts'
 
@@ -18,18 +22,24 @@ const KEY = z.object({
   changedAt: z.int().min(0).default(0),
 })
 
-/** The `earlier` key returns with its store or a plain copy, and its tokens then pass again. */
-const SEALING_KEY = KEY.extend({ earlier: KEY.optional() })
+const SEALING_KEY = KEY.extend({
+  /** It returns with its store or a plain copy, and its tokens then pass again. */
+  earlier: KEY.optional(),
+  /** Whether the key was last seen in a shared store. */
+  isShared: z.boolean().default(false),
+})
 
 type SealingKey = z.infer<typeof SEALING_KEY>
 
 export class KeyChanges {
   readonly #store: Store
+  readonly #isShared: boolean
   readonly #saved: SavedState<SealingKey>
   #key: SealingKey | undefined
 
-  constructor(store: Store, history: History) {
+  constructor(store: Store, history: History, isShared: boolean) {
     this.#store = store
+    this.#isShared = isShared
     this.#saved = new SavedState(history, 'sealing key', SEALING_KEY)
   }
 
@@ -44,23 +54,33 @@ export class KeyChanges {
     return Date.now() - changedAt < NIGHTLY_MS ? since : Math.max(since, changedAt)
   }
 
-  /** Rejects if the store or the history fails. */
+  /** Does nothing once it has judged the key. Rejects if the store or the history fails. */
   async check(startedAt: number): Promise<void> {
-    const [saved, key] = await Promise.all([
-      this.#saved.load(),
-      this.#store.sealingKey(randomBytes(KEY_BYTES)),
-    ])
+    if (this.#key !== undefined) return
+    const isShared = this.#isShared
+    const saved = await this.#saved.load()
+    if (isShared && saved === undefined) return
+    const key = await this.#readKey()
+    if (key === undefined) return
     const digest = createHash('sha256').update(key).digest('base64url').slice(0, 12)
-    const before: SealingKey = saved ?? { digest, since: 0, changedAt: 0 }
-    const { earlier: beforeThat, ...earlier } = before
-    if (before.digest === digest) this.#key = before
-    else if (beforeThat?.digest === digest) this.#key = { ...beforeThat, earlier }
+    const before: SealingKey = saved ?? { digest, since: 0, changedAt: 0, isShared }
+    const { earlier: beforeThat, isShared: wasShared, ...earlier } = before
+    if (before.digest === digest) this.#key = { ...before, isShared }
+    else if (beforeThat?.digest === digest) this.#key = { ...beforeThat, earlier, isShared }
+    else if (isShared && wasShared) return
     else {
-      const isRestored = (await this.#store.count()) > 0
+      const isRestored = (await this.#store.list('', undefined, 1)).length > 0
       const since = isRestored ? startedAt : before.since
-      this.#key = { digest, since, changedAt: startedAt, earlier }
+      this.#key = { digest, since, changedAt: startedAt, earlier, isShared }
     }
     this.#saved.save(this.#key)
+  }
+
+  /** Creates no key in a shared store, because a migration would keep that one. */
+  async #readKey(): Promise<Buffer | undefined> {
+    if (!this.#isShared) return this.#store.sealingKey(randomBytes(KEY_BYTES))
+    const { sealingKey, sessions } = await (this.#store as SharedStore).inspect()
+    return sessions.some(isMarker) ? undefined : sealingKey
   }
 
   stop(): void {

@@ -75,7 +75,7 @@ export class LostMarksCheck {
   constructor(dependencies: LostMarksDependencies, name: string) {
     const { store, history, config } = (this.#dependencies = dependencies)
     this.#isShared = config().store.type !== 'sqlite'
-    this.#keyChanges = new KeyChanges(store, history)
+    this.#keyChanges = new KeyChanges(store, history, this.#isShared)
     this.#resets = new PossibleResets(history, name)
   }
 
@@ -93,10 +93,12 @@ export class LostMarksCheck {
    * that are protected.
    */
   async check(): Promise<void> {
+    const { config, recorder } = this.#dependencies
+    // A replica that has waited for a migration finds the key only after the comparison.
+    if (config().leases !== undefined && (!this.#isCompared || recorder.lostMarks !== undefined))
+      await this.#keyChanges.check(this.#startedAt)
     if (!this.#isCompared) {
       if (this.#isShared) await this.#resets.load()
-      else if (this.#dependencies.config().leases !== undefined)
-        await this.#keyChanges.check(this.#startedAt)
       const page = { before: this.#startedAt, limit: HISTORY_PAGE }
       // The writes of unchanged owners can fill the page, but a rollback loses the last changes.
       this.#isCompared =
