@@ -92,6 +92,58 @@ test('a replaced fence.db does not open beside the -wal of the proxy', async (t)
   await assert.rejects(it.start(), /do not belong together/)
 })
 
+/** A running proxy with mark 43, and a copy of its `-wal` from before. Both have the same size. */
+async function afterWalCopy(t: TestContext) {
+  const it = await afterTakeover(t, SHORT_WAITS)
+  const [wal, older] = [`${it.data}/fence.db-wal`, `${it.copy}/older-wal`]
+  copyFileSync(wal, older)
+  assert.equal((await write(it.proxy.port, 43)).status, 200)
+  /** The history would also show the loss, but only while it keeps the token. */
+  const restart = () => {
+    for (const suffix of ['', '-wal']) rmSync(`${it.data}/history.db${suffix}`, { force: true })
+    return it.start()
+  }
+  return { ...it, wal, older, restart }
+}
+
+test('if only the -wal is replaced by an older copy, the store does not open after a kill', async (t) => {
+  const it = await afterWalCopy(t)
+  renameSync(it.older, it.wal)
+  await noticed(it.proxy)
+  await it.proxy.kill()
+  await assert.rejects(it.restart(), /do not belong together/)
+})
+
+test('if only the -wal is replaced by an older copy, a stop loses nothing', async (t) => {
+  const it = await afterWalCopy(t)
+  renameSync(it.older, it.wal)
+  await noticed(it.proxy)
+  await stop(it.proxy)
+  assert.equal((await write((await it.restart()).port, 42)).status, 409)
+})
+
+test('a -wal that returns in place of its copy loses nothing after a kill', async (t) => {
+  const it = await afterWalCopy(t)
+  renameSync(it.wal, it.away)
+  renameSync(it.older, it.wal)
+  await noticed(it.proxy)
+  renameSync(it.away, it.wal)
+  await it.proxy.kill()
+  assert.equal((await write((await it.restart()).port, 42)).status, 409)
+})
+
+for (const [how, end] of Object.entries(ENDS)) {
+  for (const isBusy of [false, true]) {
+    test(`if the -wal of ${isBusy ? 'a busy' : 'an idle'} proxy is overwritten by an older copy, a stale token is refused after ${how}`, async (t) => {
+      const it = await afterWalCopy(t)
+      writeFileSync(it.wal, readFileSync(it.older), { flag: 'r+' })
+      if (isBusy) await write(it.proxy.port, 1, { path: '/jobs/18/state' })
+      await end(it.proxy)
+      assert.equal((await write((await it.restart()).port, 42)).status, 503)
+    })
+  }
+}
+
 test('a store that returns in place of the copy stays locked, and loses nothing', async (t) => {
   const it = await afterTakeover(t)
   replaceDirectory(it)

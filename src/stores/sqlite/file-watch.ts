@@ -7,10 +7,11 @@
 import { closeSync, fstatSync, openSync, readSync, statSync, type BigIntStats } from 'node:fs'
 import type { Database } from 'better-sqlite3'
 import { isMissing } from '../../base/errors.ts'
-import { closeComplete } from './complete.ts'
+import { checkpoint, closeComplete } from './complete.ts'
 import { openFile } from './file.ts'
 import { changeFormat, markOpenFileAsBackup, readFormat } from './format.ts'
 import { walOf } from './wal.ts'
+import { WalTail } from './wal-tail.ts'
 
 /**
  * How much of the main file is compared. Its first pages contain the stamp, which each checkpoint
@@ -27,6 +28,7 @@ export class FileWatch {
   readonly #path: string
   readonly #main: BigIntStats
   #wal: BigIntStats | undefined
+  readonly #tail: WalTail
   /** The start of the main file after the last checkpoint. Undefined if it could not be read. */
   #head: Buffer | undefined
   #wasOverwritten = false
@@ -39,7 +41,13 @@ export class FileWatch {
     this.#fd = openSync(path, 'r+')
     this.#main = fstatSync(this.#fd, { bigint: true })
     this.#wal = statOf(walOf(path))
+    this.#tail = new WalTail(walOf(path))
     this.#head = this.#readHead()
+  }
+
+  /** Call it after each transaction. Never throws. */
+  noteCommit(): void {
+    this.#tail.follow()
   }
 
   /** Says what has happened to the files, if anything has. Throws if the disk fails. */
@@ -49,6 +57,7 @@ export class FileWatch {
     const moved =
       describeMove(path, this.#main, statOf(path)) ?? describeMove(walPath, this.#wal, wal)
     if (moved !== undefined) return moved
+    if (!this.#tail.follow()) return `${walPath} was overwritten`
     if (this.#isOverwritten()) return `${path} was overwritten`
     // SQLite never shortens the `-wal` of an open store.
     if ((wal?.size ?? 0n) < (this.#wal?.size ?? 0n)) return `${walPath} was overwritten`
@@ -64,8 +73,8 @@ export class FileWatch {
   markSubstitute(db: Database, isLastChance = false): void {
     if (isLastChance) this.#tried = undefined
     try {
-      if (this.#isOverwritten()) this.#markOverwritten(db)
-      this.#markReplacement()
+      if (!this.#tail.follow() || this.#isOverwritten()) this.#markOverwritten(db)
+      this.#markReplacement(db)
     } catch {
       // The file is in use, is already marked, or is not a usable store. Or the disk fails.
     }
@@ -74,6 +83,8 @@ export class FileWatch {
   #markOverwritten(db: Database): void {
     // The next start may not find our `-wal`, so the main file needs the marker at once.
     markOpenFileAsBackup(this.#fd)
+    // An older `-wal` could otherwise undo the marker.
+    this.#tail.spoilIfOverwritten()
     // SQLite needs it too, or a checkpoint could write the former header back.
     if (readFormat(db).copy === undefined) changeFormat(db, { copy: 'backup' })
   }
@@ -82,15 +93,23 @@ export class FileWatch {
    * Goes through SQLite, which respects the lock of another process, and keeps ours if our file
    * returns meanwhile. It also applies the file's `-wal`, which could otherwise undo the marker.
    */
-  #markReplacement(): void {
+  #markReplacement(own: Database): void {
     const [main, wal] = [statOf(this.#path), statOf(walOf(this.#path))]
     // Opening a file beside our `-wal` could delete that `-wal`. A start refuses such a pair unless
     // it belongs together (stamp.ts), and then no mark is lost.
-    if (main === undefined || isSame(main, this.#main) || isSame(wal, this.#wal)) return
+    if (main === undefined || isSame(wal, this.#wal)) return
+    const isOwn = isSame(main, this.#main)
+    if (isOwn && wal === undefined) return
     // Opening a store reads all of it, so do not repeat that at every check.
-    const state = [main.ino, main.ctimeNs, wal?.ino, wal?.ctimeNs].join()
+    const state = [main.ino, isOwn || main.ctimeNs, wal?.ino, wal?.ctimeNs].join()
     if (state === this.#tried) return
     this.#tried = state
+    if (isOwn) {
+      // Only the `-wal` is another file. A checkpoint saves the marks of ours, and gives the main
+      // file a stamp that the other lacks, so that a start refuses the pair.
+      this.allow(() => checkpoint(own))
+      return
+    }
     const { db } = openFile(this.#path, false)
     try {
       changeFormat(db, { copy: 'backup' })
@@ -103,18 +122,21 @@ export class FileWatch {
    * Runs a checkpoint, so that its change to the main file is not reported as an overwrite. The
    * open store changes that file in no other way.
    */
-  allow(checkpoint: () => void): void {
+  allow(change: () => void): void {
+    this.#tail.follow()
     this.#wasOverwritten = this.#isOverwritten()
     try {
-      checkpoint()
+      change()
     } finally {
       this.#head = this.#readHead()
+      this.#tail.follow()
     }
   }
 
   /** Call it after the store has closed. */
   close(): void {
     closeSync(this.#fd)
+    this.#tail.close()
   }
 
   #isOverwritten(): boolean {

@@ -126,6 +126,7 @@ export class Marks {
 
   #prune(marks: readonly ScopeMark[], floor: Token): number {
     const deleted = pruneMarks(this.#db, marks, floor)
+    this.#files.noteCommit()
     this.#floors = readFloors(this.#db)
     this.#scopes -= deleted
     this.#rowsSinceCheckpoint += deleted + 1
@@ -142,6 +143,7 @@ export class Marks {
     try {
       const raised = this.#change(changes)
       this.#sql.commit.run()
+      this.#files.noteCommit()
       if (changes.evicts.length > 0) {
         this.#hasLeftBehind = this.#sql.anyLeftBehind.get() !== undefined
       }
