@@ -69,7 +69,9 @@ export async function startUpstream(certificate?: Certificate): Promise<HostileU
   server.on('checkContinue', take)
   server.on('upgrade', (req, socket: Socket) => {
     const [name, random] = asked(req.headers)
-    void UPGRADES[name]?.(socket, random)
+    // An accepted WebSocket may stay open for as long as its client wants.
+    if (hostile) void UPGRADES[name]?.(socket, random)
+    else socket.destroy()
   })
   server.on('clientError', ({ code = '' }: NodeJS.ErrnoException, socket) => {
     // A request that was aborted is fine. Any other parse error means that the proxy sent bad HTTP.
