@@ -72,7 +72,9 @@ function parseYaml(name: string, written: string): Source {
     if (!(error instanceof YAMLException)) throw error
     const { mark, reason } = error
     const place = mark === undefined ? name : `${name}:${mark.line + 1}:${mark.column + 1}`
-    throw new DescriptionError(`${place}: not valid JSON or YAML: ${reason}${hintFor(written)}`)
+    throw new DescriptionError(
+      `${place}: not valid JSON or YAML: ${reason}${hintFor(written, reason)}`,
+    )
   }
   const documents = loaded.documents.filter((document) => document !== null)
   if (documents.length > 1)
@@ -83,10 +85,12 @@ function parseYaml(name: string, written: string): Source {
 }
 
 /**
- * A hint about a code fence or comments in JSON. The parser reports those at another line, or does
- * not identify them.
+ * A hint about a merge key, a code fence or comments in JSON. The parser reports those at another
+ * line, or does not identify them.
  */
-function hintFor(text: string): string {
+function hintFor(text: string, reason: string): string {
+  if (reason.startsWith('cannot merge mappings'))
+    return '; give << a mapping to merge, or put the key << in quotes if it is an ordinary name'
   if (text.trimStart().startsWith('```')) return '; remove the Markdown code fence'
   return /^\s*(?:\/[/*]|\{[^]*\n[ \t]*\/[/*])/.test(text) ? '; JSON cannot have comments' : ''
 }

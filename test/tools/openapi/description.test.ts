@@ -102,6 +102,8 @@ test('an error names its place', async (t) => {
     ['', /api:1:1: not an API description/],
     ['```yaml\nopenapi: 3.0.0\n```', /Markdown code fence/],
     ['// API\n{\n"openapi": "3.0.0"}', /JSON cannot have comments/],
+    [`${start}x: {<<: 1}`, /api:4:\d+: .*put the key << in quotes/],
+    [`${start}x: {<<: [a]}`, /api:4:\d+: .*put the key << in quotes/],
     ['openapi: 4.0.0', /api:1:1: openapi: version 4.0.0/],
     ['{"openapi": "3.0.0",\n "paths": {]}', /api:2:\d+: not valid JSON/],
     ['{"openapi": "3.0.0",\n "paths": []}', /api:2:\d+: paths: must be a mapping/],
