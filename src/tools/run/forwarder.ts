@@ -17,7 +17,7 @@ import {
 import type { Outcomes } from './outcomes.ts'
 import type { Ownership } from './ownership.ts'
 import { probe } from './probe.ts'
-import { findPeer, hasSocketTables } from './proc.ts'
+import { hasClosed } from './proc.ts'
 import { RESEND_WITHIN_MS, Resend, isTooLongToKeep } from './resend.ts'
 import type { RunSettings } from './settings.ts'
 import { connect, createAgent, hasIdleConnection, portOf, reasonOf } from './transport.ts'
@@ -44,6 +44,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
   readonly #resends = new WeakMap<http.IncomingMessage, Resend>()
   /** The requests whose current attempt http-proxy has not reported yet. */
   readonly #unreported = new WeakSet<http.IncomingMessage>()
+  readonly #sent = new WeakSet<http.IncomingMessage>()
   #isStopped = false
 
   constructor(settings: RunSettings, ownership: Ownership, outcomes: Outcomes) {
@@ -79,6 +80,11 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
     if (isTooLongToKeep(req) && (await probe(req, this.#settings)) === 'stopping')
       await this.#awaitRestart(req)
     if (!req.socket.destroyed) await this.#send(req, to, head)
+  }
+
+  /** Whether the whole request has been sent to the proxy. */
+  hasSent(req: http.IncomingMessage): boolean {
+    return this.#sent.has(req)
   }
 
   /**
@@ -178,6 +184,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
       outgoing.once('continue', () => res.writeContinue()).flushHeaders()
     }
     resend.writeTo(outgoing)
+    outgoing.once('finish', () => this.#sent.add(req))
     // Many clients read an early response only after they have sent their whole body.
     const discardBody = () => req.unpipe().resume()
     outgoing.once('close', discardBody)
@@ -187,6 +194,7 @@ export class Forwarder extends EventEmitter<{ overtaken: [RunError] }> {
         // could then exceed what `Resend` keeps.
         req.unpipe().pause()
         outgoing.off('close', discardBody).destroy()
+        this.#sent.delete(req)
         void this.#sendAgain(req, res)
         return
       }
@@ -311,5 +319,5 @@ function passHead(response: http.IncomingMessage, res: http.ServerResponse): voi
  * body is still unread.
  */
 function closeIfGone(client: Socket): void {
-  if (findPeer(client) === undefined && hasSocketTables()) client.destroy()
+  if (hasClosed(client)) client.destroy()
 }

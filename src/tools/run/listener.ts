@@ -7,6 +7,7 @@ import type { Duplex } from 'node:stream'
 import { codeOf, messageOf } from '../../base/errors.ts'
 import { pause } from '../../client/timers.ts'
 import { RequestHeaders } from '../../http/headers.ts'
+import type { EarlyCloses } from './early-closes.ts'
 import { EXIT, RunError } from './exit.ts'
 import type { Forwarder } from './forwarder.ts'
 import { MAX_HEADER_BYTES, isAmong, sendProblem, splitUrl } from './messages.ts'
@@ -28,6 +29,7 @@ const BIND_RETRY_MS = 100
 export async function listen(
   forwarder: Forwarder,
   outcomes: Outcomes,
+  earlyCloses: EarlyCloses,
   { url, host, listen: fixed }: RunSettings,
   admits: (socket: Socket) => boolean,
   signal: AbortSignal,
@@ -39,9 +41,12 @@ export async function listen(
     keepAliveTimeout: 0,
     maxHeaderSize: MAX_HEADER_BYTES,
   })
+  // Otherwise Node aborts the requests of a client that half-closes. Its types lack this property.
+  Object.assign(server, { httpAllowHalfOpen: true })
   const local = await (fixed === undefined ? bindRandom(server) : bindFixed(server, fixed, signal))
   const admitted = new WeakSet<Socket>()
   server.unref().on('connection', (socket) => {
+    earlyCloses.watch(socket)
     if (admits(socket)) admitted.add(socket)
     // Node calls `destroySoon` after the last response. Only half-close the socket, or a client
     // that is still sending would get a reset instead of that response.
@@ -56,6 +61,7 @@ export async function listen(
       sendProblem(to, status, detail)
     }
     if (!admitted.has(req.socket)) {
+      earlyCloses.noteRefused(req)
       sendProblem(
         to,
         403,
@@ -75,6 +81,7 @@ export async function listen(
       refuseAndSay(403, `a request for ${other}`, detail)
     } else {
       if (absolute !== undefined) req.url = absolute.rest.replace(/^\/?/, '/')
+      if (to instanceof http.ServerResponse) earlyCloses.noteTaken(to)
       void forwarder.forward(req, to, head)
     }
   }

@@ -189,6 +189,11 @@ export function findPeer(socket: Socket): Peer | undefined {
   return inode === '0' ? undefined : { target: `socket:[${inode}]`, uid: Number(uid) }
 }
 
+/** Whether the other end is known to be closed. One that has only half-closed is still open. */
+export function hasClosed(socket: Socket): boolean {
+  return findPeer(socket) === undefined && hasSocketTables()
+}
+
 /** Whether the socket tables list a socket at this IPv4 address and port. */
 export function isListed(address: string, port: number): boolean {
   return findRow(['tcp'], (table) => encodeEnd(table, address, port)) !== undefined

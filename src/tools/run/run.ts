@@ -11,6 +11,7 @@ import { asError } from '../../base/errors.ts'
 import { HIDDEN } from '../../base/text.ts'
 import { STOP_SIGNALS, startChild } from './child.ts'
 import { withholdKeys } from './descriptors.ts'
+import { EarlyCloses } from './early-closes.ts'
 import { commandEnvironment } from './environment.ts'
 import { EXIT, RunError, exitCodeOf, type ExitStatus } from './exit.ts'
 import { Forwarder } from './forwarder.ts'
@@ -148,6 +149,7 @@ async function supervise(
   const sayIfOwner = (message: string) => {
     if (!ownership.signal.aborted) say(message)
   }
+  const earlyCloses = new EarlyCloses(forwarder, sayIfOwner)
   const guard = settings.listen ? new ProcessGuard(sayIfOwner) : new UserGuard(sayIfOwner)
   // Node itself refuses some requests, so only a command that has not connected is known to have
   // sent none.
@@ -156,7 +158,14 @@ async function supervise(
     hasConnected = true
     return guard.admits(socket)
   }
-  const { local, close } = await listen(forwarder, outcomes, settings, admits, interrupted)
+  const { local, close } = await listen(
+    forwarder,
+    outcomes,
+    earlyCloses,
+    settings,
+    admits,
+    interrupted,
+  )
   try {
     if (guard instanceof UserGuard) guard.checkTables(local)
     // Node reports a signal after the other events of its turn, so one may still be pending.
@@ -177,8 +186,9 @@ async function supervise(
 
     const first = await Promise.race([failure, child.status])
     const hasExited = !(first instanceof RunError)
+    if (hasExited) await earlyCloses.finish()
     const leftovers = hasExited ? child.processes.describe() : []
-    const result = hasExited ? resultOf(first, ownership, forwarder) : first
+    const result = hasExited ? resultOf(first, ownership, forwarder, earlyCloses) : first
     forwarder.stop()
     // Signal the processes before printing, because printing blocks if the pipe is full.
     const ended = child.processes.end(settings.graceMs)
@@ -201,10 +211,12 @@ function resultOf(
   status: ExitStatus,
   ownership: Ownership,
   { outage }: Forwarder,
+  { failure }: EarlyCloses,
 ): ExitStatus | RunError {
   // After a pause, the command's exit can be noticed before the lease's timer runs.
   if (ownership.signal.aborted) return lossOf(ownership)
-  return status === 'SIGINT' ? status : (outage ?? status)
+  if (status === 'SIGINT') return status
+  return outage ?? (status === 0 ? failure : undefined) ?? status
 }
 
 const NO_REQUESTS =

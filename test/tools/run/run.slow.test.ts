@@ -265,7 +265,10 @@ describe('fencing-proxy run', { timeout: 240_000, concurrency: 2 }, () => {
     for (const { status } of await Promise.all(waiting)) assert.equal(status, 200)
     run.child.stdin.end()
     await run.exits(0)
-    assert.match(run.stderr, /^fencing-proxy: waiting for the proxy[^\n]*stopping[^\n]*\n$/)
+    assert.match(
+      run.stderr,
+      /^fencing-proxy: waiting for the proxy[^\n]*stopping[^\n]*\n.*DELETE \/jobs\/17 .*closed the connection.*\n$/,
+    )
     const received = upstream.seen.slice(1).map(({ method, body }) => `${method} ${body}`)
     assert.deepEqual(received.sort(), ['GET ', ...bodies.map((body) => `PUT ${body}`)])
   })

@@ -1,0 +1,68 @@
+/** A client of the local URL that closes its connection before the response. */
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import net from 'node:net'
+import { text } from 'node:stream/consumers'
+import { describe, test } from 'node:test'
+import { startProxy, startUpstream, until } from '../../support/harness.ts'
+import { SCOPE, startFence, startIdleRun, startRun } from './wrapper.ts'
+
+const PUT = `PUT ${SCOPE} HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n\r\nbody`
+
+/** A script that sends `bytes` and closes at once. `run` is paused meanwhile, so it cannot be first. */
+const sendAndClose = (bytes: string) => `address=\${FENCING_URL#http://}
+  kill -STOP $PPID
+  printf '${bytes}' > /dev/tcp/\${address%:*}/\${address##*:}
+  kill -CONT $PPID`
+
+describe('a client of run', { skip: process.platform !== 'linux', concurrency: 2 }, () => {
+  test('that half-closes after its request gets the response', async (t) => {
+    const { url, upstream } = await startFence(t)
+    const { run, local } = await startIdleRun(t, url)
+    const socket = net.connect(Number(local.port), local.hostname).end(PUT + PUT)
+    assert.equal((await text(socket)).match(/HTTP\/1.1 200/g)?.length, 2)
+    assert.deepEqual(
+      upstream.seen.map(({ body }) => body),
+      ['body', 'body'],
+    )
+    run.child.stdin.end()
+    await run.exits(0)
+    assert.equal(run.stderr, '')
+  })
+
+  for (const [name, flags, rest] of [
+    ['and exits', [], ''],
+    ['and goes on', [], `; curl -fsd other {url}${SCOPE}`],
+    ['with --listen', ['--listen', '127.0.0.1:0'], ''],
+  ] as const) {
+    test(`that closes before its write is forwarded, ${name}, fails the run`, async (t) => {
+      const { url, upstream } = await startFence(t)
+      const run = startRun(t, url, flags, sendAndClose(PUT) + rest)
+      await run.exits(69)
+      assert.match(run.stderr, /PUT \/jobs\/17 was not forwarded.*wait for the response/)
+      assert.ok(upstream.seen.every(({ body }) => body !== 'body'))
+    })
+  }
+
+  test('that only checks the port, or leaves a read, keeps the exit code', async (t) => {
+    const { url } = await startFence(t)
+    const script = ['', 'GET / HTTP/1.1\r\nHost: a\r\n\r\n'].map(sendAndClose).join('\n')
+    const run = startRun(t, url, [], script)
+    await run.exits(0)
+    assert.match(run.stderr, /^fencing-proxy: GET \/ was not forwarded.*\n$/)
+  })
+
+  test('that gives up on a forwarded write is reported, and keeps the exit code', async (t) => {
+    const upstream = await startUpstream(t, () => undefined)
+    const proxy = await startProxy(t, upstream.url, { leases: {} })
+    const { run, local } = await startIdleRun(t, `http://127.0.0.1:${proxy.port}`)
+    const socket = net.connect(Number(local.port), local.hostname)
+    socket.write(PUT)
+    await until(() => upstream.seen.length === 1)
+    await once(socket.destroy(), 'close')
+    await until(() => /PUT \/jobs\/17 may not have been applied/.test(run.stderr))
+    upstream.seen[0]?.res.end()
+    run.child.stdin.end()
+    await run.exits(0)
+  })
+})
