@@ -23,7 +23,6 @@ import { EndedHistoryError, HistoryError, type History } from '../evidence/histo
 import { findRenamedScopes } from '../evidence/marks/renamed-scopes.ts'
 import {
   changedRoutes,
-  enforcesAfterOlderTrial,
   nextSavedRoutes,
   SAVED_ROUTES,
   type SavedRoutes,
@@ -34,15 +33,14 @@ import type { MarkedRename, Rename } from '../evidence/routes/rename.ts'
 import { REFUSALS } from '../http/problems.ts'
 import { raiseRenamed, type RaiseDependencies } from './raise-renamed.ts'
 import type { Snapshot } from './settings.ts'
+import { UnrecordedWrites, type UnrecordedDependencies } from './unrecorded-writes.ts'
 
-interface Dependencies extends RaiseDependencies {
+interface Dependencies extends RaiseDependencies, UnrecordedDependencies {
   readonly settings: () => Snapshot
   readonly replica: Replica
   readonly scopes: LeasableScopes
   readonly history: History
   readonly clock: Clock
-  /** Holds the enforcing routes until the unfenced writes of the last run have settled. */
-  readonly awaitUnfencedWrites: () => void
 }
 
 /** If one search of the history takes this long, with its retries, writes are no longer held. */
@@ -58,6 +56,7 @@ const RETRY_MS = 500
 const POLL_MS = 50
 
 export class MarkTransfer {
+  readonly unrecorded: UnrecordedWrites
   readonly #dependencies: Dependencies
   readonly #saved: SavedState<SavedRoutes>
   readonly #unraised: UnraisedScopes
@@ -78,6 +77,7 @@ export class MarkTransfer {
   constructor(dependencies: Dependencies) {
     const { history, settings } = (this.#dependencies = dependencies)
     this.#saved = new SavedState(history, stateNameOf(settings().config) + SUFFIX, SAVED_ROUTES)
+    this.unrecorded = new UnrecordedWrites(dependencies, this.#saved, SUFFIX)
     this.#unraised = new UnraisedScopes(dependencies)
     // Such a history has no writes of earlier runs.
     if (history.records === undefined) this.#setBefore(nextSavedRoutes(undefined, settings(), 0))
@@ -98,9 +98,14 @@ export class MarkTransfer {
     }
   }
 
+  holdOfGrants(): Hold | undefined {
+    return this.holdOf([...this.#heldRoutes()])
+  }
+
   /** Begins the first transfer, as soon as the session has announced the names. */
   start(sessionOpened: Promise<void>): void {
     const settings = this.#dependencies.settings()
+    void this.unrecorded.note()
     this.#last = sessionOpened.then(() => this.#transfer(settings, () => Promise.resolve()))
   }
 
@@ -110,6 +115,7 @@ export class MarkTransfer {
    */
   async announce(naming: Partial<Naming>): Promise<void> {
     const { replica, settings } = this.#dependencies
+    if (naming.unfenced !== undefined) void this.unrecorded.note()
     if (naming.names === undefined) return replica.announce(naming)
     const current = settings()
     let announced: Promise<void> | undefined
@@ -150,9 +156,9 @@ export class MarkTransfer {
 
   /** If no routes were saved, nothing shows a rename, so the present ones count as unchanged. */
   async #load(settings: Snapshot): Promise<SavedRoutes> {
-    const saved = await this.#fromHistory(LOAD_WAIT_MS, () => this.#saved.load(SUFFIX))
+    const { saved, isOwed } = await this.#fromHistory(LOAD_WAIT_MS, () => this.unrecorded.load())
+    if (isOwed) await this.unrecorded.beginWait()
     const before = saved ?? nextSavedRoutes(undefined, settings, 0)
-    if (enforcesAfterOlderTrial(before, settings.config)) this.#dependencies.awaitUnfencedWrites()
     this.#setBefore(before)
     return before
   }
@@ -220,9 +226,9 @@ export class MarkTransfer {
   #stopHolding(why: string): void {
     const { conditions, settings } = this.#dependencies
     if (this.#isHistoryLost || this.#stopped.signal.aborted) return
-    if (settings().config.leases !== undefined) return
     this.#isHistoryLost = true
     this.#wakeAll()
+    if (settings().config.leases !== undefined) return
     conditions.raise(
       'renamesUnchecked',
       { event: 'history_warning' },

@@ -85,18 +85,6 @@ describe('a proxy without a store', { concurrency: 2 }, () => {
     assert.equal(existsSync(store), false)
   })
 
-  test('says at its stop that no later run will wait for its observed writes', async (t) => {
-    const api = await startUpstream(t, ({ res }) => void res.writeHead(202).end())
-    const settings: Settings = { routes: [{ path: '/jobs/{job}/**', mode: 'observe' }] }
-    const proxy = await startProgram(t, api.url, { settings, withoutStore: true })
-    assert.equal((await write(proxy.port, 41)).status, 202)
-    await stop(proxy)
-    assert.match(
-      String(proxy.events('stopped')[0]?.['msg']),
-      /another \d+ s\. No store has recorded that, so do not enforce their routes before then$/,
-    )
-  })
-
   test('finds the store that store init creates, and first waits as after a crash', async (t) => {
     const { start } = await site(t)
     const proxy = await start(SHORT_WAITS)

@@ -52,6 +52,10 @@ export const SAVED_ROUTES = z.object({
   tokenHeader: z.string(),
   /** Writes before this time are ignored, because their token header is no longer read. */
   since: z.int().min(0),
+  /**
+   * The labels of the routes in observe mode. As in a session, `NO_ROUTE` stands for any write: a
+   * later run has observed without a store.
+   */
   observing: texts,
   /**
    * By route: until when it was in observe mode. Its writes between `enforcedUntil` and then were
@@ -72,10 +76,11 @@ export function changedRoutes(
   settings: RouteSettings,
 ): ReadonlySet<string> {
   const { config, announced } = settings
+  const labels = labelsWithScopes(config.routes)
+  if (before === undefined) return labels
   // A lease's token is valid only under the name that it was issued for.
   if (config.leases !== undefined) return new Set()
-  const labels = labelsWithScopes(config.routes)
-  if (before === undefined || hasReportedRename(before)) return labels
+  if (hasReportedRename(before)) return labels
   const kept = keptRoutes(announced, before)
   // A digest does not include the mode.
   const hadScopes = before.routes && labelsWithScopes(before.routes)
@@ -98,16 +103,15 @@ function hasReportedRename({ renamedAt = -Infinity }: SavedRoutes): boolean {
 }
 
 /**
- * Whether 1.0.4 has only observed writes that these settings fence. Unlike later versions, it does
- * not record in the store that such writes may still take effect.
+ * Whether these settings fence writes that were only observed under `before`. Settings that fence
+ * nothing count too: they lose nothing by a wait, and pass it on to the next run.
  */
-export function enforcesAfterOlderTrial(before: SavedRoutes, { routes }: Config): boolean {
-  if (before.routes !== undefined) return false
+export function inheritsTrial(before: SavedRoutes, { routes }: Config): boolean {
   const enforced = enforcingOf(before)
   const hasObserved = before.observing.length > 0 || enforced.length === 0
-  return (
-    hasObserved && routes.some(({ path, mode }) => mode === 'enforce' && !enforced.includes(path))
-  )
+  const enforcing = routes.filter(({ mode }) => mode === 'enforce')
+  const fencesMore = enforcing.some(({ path }) => !enforced.includes(path))
+  return hasObserved && (fencesMore || enforcing.length === 0)
 }
 
 /** Whether every write that had a scope under `before` is known to keep it. */
