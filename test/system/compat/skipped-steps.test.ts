@@ -3,12 +3,16 @@
  * names the step, or a longer wait.
  */
 import assert from 'node:assert/strict'
+import { rm } from 'node:fs/promises'
 import { describe, test, type TestContext } from 'node:test'
 import { command, historyWritten, stop } from '../../support/cli/operator.ts'
-import { problem, temporaryFolder, until, write } from '../../support/harness.ts'
+import { problem, request, temporaryFolder, until, write } from '../../support/harness.ts'
 import { assertLandsLast, FENCED, LATE, startLateApi } from '../../support/late-api.ts'
+import { acquire, leased } from '../../support/lease/asks.ts'
 import { runProgram, startProgram, type Circumstances } from '../../support/program.ts'
 import { lackingHistory, releasedCli } from '../../support/releases.ts'
+import { NO_ETCD, startEtcd } from '../../support/stores/etcd/server.ts'
+import { isReady } from '../replicas/fleet.ts'
 
 const JOBS = '/jobs/{job}/**'
 
@@ -28,6 +32,7 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
     })
     return {
       api,
+      folder,
       startOld: (given: Given = {}) => startProgram(t, api.url, { ...here(given), cli }),
       start: (given: Given = {}) => startProgram(t, api.url, here(given)),
       run: (given: Given) => runProgram(t, api.url, here(given)),
@@ -79,13 +84,14 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
     await assertLandsLast(it.api)
   })
 
-  for (const [how, given] of Object.entries<Given>({
+  const TRIALS: Record<string, Given> = {
     'a route that observes': { settings: { routes: [{ path: JOBS, mode: 'observe' }] } },
     'a trial without routes': {
       settings: { routes: undefined },
       command: ['sh', '-c', 'exec "$@" --observe', 'sh', process.execPath, cli],
     },
-  })) {
+  }
+  for (const [how, given] of Object.entries(TRIALS)) {
     test(`and enforces at once after ${how} makes the new owner wait`, async (t) => {
       const it = await prepare(t)
       const upstream = { responseTimeout: '10s' }
@@ -96,6 +102,40 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
       const proxy = await it.start({ settings: { upstream } })
       await assertLandsLast(it.api, proxy)
       assert.match(String(proxy.events('routes_waiting')[0]?.['msg']), /begun to enforce/)
+    })
+  }
+
+  for (const [how, leases] of Object.entries({ had: {}, lacked: undefined })) {
+    test(`and enforces with leases at once after a trial that ${how} them makes the holder wait`, async (t) => {
+      const it = await prepare(t)
+      const upstream = { responseTimeout: '10s' }
+      const routes = [{ path: JOBS, mode: 'observe' }]
+      const old = await it.startOld({ settings: { upstream, leases, routes } })
+      await historyWritten(old)
+      assert.equal((await request(old.port, { method: 'PUT', ...LATE.queuedLong })).status, 202)
+      await stop(old)
+      const { port } = await it.start({ settings: { upstream, leases: {} } })
+      const { token } = await leased(port, { scope: '/jobs/17', wait: '30s' })
+      assert.equal(it.api.applied.length, 1, 'the grant waits for the observed write')
+      assert.equal((await write(port, token, FENCED)).status, 200)
+    })
+  }
+
+  for (const [how, given] of Object.entries(TRIALS)) {
+    const name = `and enforces with a new data directory beside ${how} makes the new owner wait`
+    test(name, { skip: NO_ETCD }, async (t) => {
+      const [api, { endpoints }] = [await startLateApi(t), await startEtcd(t)]
+      const store = { type: 'etcd' as const, endpoints, prefix: '/fence/' }
+      const settings = { store, upstream: { responseTimeout: '9s' }, fence: { settle: '1s' } }
+      const common = { settings }
+      const trial = { ...given, ...common, settings: { ...settings, ...given.settings }, cli }
+      const old = await startProgram(t, api.url, trial)
+      await until(() => isReady(old))
+      const proxy = await startProgram(t, api.url, common)
+      await until(() => proxy.events('routes_waiting').length > 0)
+      assert.equal((await write(old.port, 42, LATE.queuedLong)).status, 202)
+      await stop(old)
+      await assertLandsLast(api, proxy)
     })
   }
 
@@ -111,6 +151,58 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
     const { port } = await it.start({ settings: renamed })
     assert.equal((await write(port, 41)).status, 409)
     assert.equal((await write(port, 42)).status, 200)
+  })
+
+  test('and renames the scopes in the same step raises the new ones', async (t) => {
+    const it = await prepare(t)
+    const old = await it.startOld()
+    assert.equal((await write(old.port, 42)).status, 200)
+    await stop(old)
+    const { port } = await it.start({ settings: { routes: [{ path: JOBS, scope: 'job-{job}' }] } })
+    assert.equal((await write(port, 41)).status, 409)
+  })
+
+  test('for marks_lost refuses writes, and names the recovery', async (t) => {
+    const it = await prepare(t)
+    const old = await it.startOld()
+    assert.equal((await write(old.port, 42)).status, 200)
+    await stop(old)
+    for (const end of ['', '-wal', '-shm']) await rm(`${it.folder}/fence.db${end}`, { force: true })
+    await stop(await it.startOld())
+    const refusal = await write((await it.start()).port, 41)
+    assert.equal(refusal.status, 503)
+    assert.match(String(problem(refusal)['detail']), /lost marks.*store resume/)
+  })
+
+  test('for a settle that covers slow writes makes the new owner wait', async (t) => {
+    const it = await prepare(t)
+    const settings = { upstream: { responseTimeout: '1s' }, fence: { settle: '9s' } }
+    await stop(await it.startOld({ settings }))
+    const proxy = await it.start({ settings })
+    assert.equal((await write(proxy.port, 42, LATE.overdue)).status, 504)
+    await assertLandsLast(it.api, proxy)
+  })
+
+  test('for shutdownTimeout waits for the write that 1.0.4 has cut off', async (t) => {
+    const it = await prepare(t)
+    const settings = { shutdownTimeout: '1s', upstream: { responseTimeout: '10s' } }
+    const old = await it.startOld({ settings })
+    const cutOff = write(old.port, 42, LATE.overdue).catch(() => undefined)
+    await until(() => it.api.seen.length === 1)
+    old.child.kill('SIGTERM')
+    await Promise.all([old.ended, cutOff])
+    await assertLandsLast(it.api, await it.start({ settings }))
+  })
+
+  test('for bare-tokens refuses the number of a running lease', async (t) => {
+    const it = await prepare(t)
+    const old = await it.startOld({ settings: { leases: {}, legacy: ['bare-tokens'] } })
+    const { number } = await leased(old.port, { scope: '/jobs/17', ttl: '5m' })
+    assert.equal((await write(old.port, number)).status, 200)
+    await stop(old)
+    const { port } = await it.start({ settings: { leases: {} } })
+    assert.equal((await write(port, number)).status, 403)
+    assert.equal((await acquire(port, { scope: '/jobs/17' })).status, 409)
   })
 
   test('for store init refuses writes, and names that command', async (t) => {
