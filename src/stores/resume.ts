@@ -8,13 +8,17 @@ import { formatDuration } from '../base/duration.ts'
 import { highest, splitToken, type Token } from '../model/token.ts'
 import { REPEAT_COMMAND, REPEAT_RESUME, STOP_REPLICAS } from '../model/stop-advice.ts'
 import { sessionAddress, isMarker, maxSilenceMsOf, sessionTtlMsOf } from '../core/store/metadata.ts'
+import { MARKER_SILENCE_MS } from '../core/store/migration-marker.ts'
 import { activeSince } from '../core/store/sessions.ts'
 import {
+  ignoreStoreError,
   StoreError,
+  type Inspection,
   type StoredSession,
   type SharedStore,
   type Store,
 } from '../core/store/store.ts'
+import { CommandSession } from './command-session.ts'
 import { locksOutAll, refuseUsedGeneration, type KnownTokens } from './lock-out.ts'
 
 export interface ResumeRequest {
@@ -39,10 +43,17 @@ const POLL_MS = 250
  */
 const COMMAND_TTL_MS = 5_000
 
+const COMMAND = 'store resume'
+/** The marker of a migration (migration-marker.ts), with digests that stand for no file. */
+const MARKER = { marks: 'f'.repeat(16), migrates: 'f'.repeat(16) }
+
+const isOfResume = ({ about }: StoredSession) => sessionAddress(about) === COMMAND
+const isMigration = (session: StoredSession) => isMarker(session) && !isOfResume(session)
+
 /**
  * Refuses while a replica commits. Otherwise halts the store, waits until the last writes have
- * settled, and resumes the store at `generation`. If this is interrupted during the wait, the store
- * stays halted. It also does if it has tokens of `generation`, or if it was refusing writes and
+ * settled, and resumes the store at `generation`. If this is interrupted, no replica starts on the
+ * store until it is repeated. The store stays halted if it has tokens of `generation`, or if it was refusing writes and
  * already had that generation. Rejects with a `StoreError`.
  *
  * @param request its `name` identifies the store in messages
@@ -55,7 +66,7 @@ export async function resume(
 ): Promise<Resumed> {
   const found = await store.inspect()
   if (!found.isHalted) {
-    await refuseIfInUse(store, found.sessions, report)
+    await refuseIfInUse(store, found, report)
     await store.halt('"store resume" has not finished')
   }
   if (found.isNew) {
@@ -82,7 +93,7 @@ export async function resume(
   // that it knew.
   const { floor, isHalted } = await store.inspect()
   const earlier = generationOf(floor)
-  const lacksMarks = found.isHalted || found.sessions.some(isMarker) || floor !== found.floor
+  const lacksMarks = found.isHalted || found.sessions.some(isMigration) || floor !== found.floor
   const tokens = { highestMark, generation: earlier }
   if (isHalted && (lacksMarks || !locksOutAll(generation, tokens)))
     refuseUsedGeneration(generation, tokens)
@@ -93,7 +104,7 @@ export async function resume(
       cases: [{ condition: 'To resume once more', steps: [STOP_REPLICAS, REPEAT_COMMAND] }],
     })
   }
-  if (sessions.some(isMarker)) {
+  if (sessions.some(isMigration)) {
     report('gave up an unfinished migration. The generation replaces the marks that it lacked')
   }
   const isRepeated = earlier >= generation
@@ -115,28 +126,53 @@ export async function findKnownTokens({ maintenance }: Store): Promise<KnownToke
 /**
  * Rejects if a session commits within the longest TTL of `sessions`. A replica that can reach the
  * store commits several times in that period.
+ *
+ * A halt would stop running replicas for good. So a marker protects the store meanwhile: it keeps
+ * replicas from starting, and can be withdrawn.
  */
 async function refuseIfInUse(
   store: SharedStore,
-  sessions: readonly StoredSession[],
+  found: Inspection,
   report: (message: string) => void,
 ): Promise<void> {
+  const sessions = found.sessions.filter((session) => !isOfResume(session))
   const ttlMs = Math.max(0, ...sessions.map(({ about }) => sessionTtlMsOf(about) ?? COMMAND_TTL_MS))
-  if (ttlMs > 0) report(`checks for ${formatDuration(ttlMs)} that no replica is running`)
+  if (ttlMs === 0) return
+  const marker = new CommandSession(store, COMMAND, MARKER_SILENCE_MS, MARKER)
+  // A marker would initialize a new store. A halt also works on some stores that accept no commit.
+  const isMarked = !found.isNew && (await marker.begin().catch(ignoreStoreError)) !== undefined
+  report(`checks for ${formatDuration(ttlMs)} that no replica is running`)
   const deadline = performance.now() + ttlMs
   while (performance.now() < deadline) {
     await sleep(POLL_MS)
     const now = await store.inspect()
     // A replica has just noticed the loss.
     if (now.isHalted) return
-    const names = activeSince(sessions, now.sessions).map(
-      ({ session, about }) => sessionAddress(about) ?? `the session ${session}`,
-    )
+    const names = activeSince(sessions, now.sessions)
+      .filter((session) => !isOfResume(session))
+      .map(({ session, about }) => sessionAddress(about) ?? `the session ${session}`)
     if (names.length === 0) continue
+    if (isMarked) await withdrawMarkers(store, marker, now.sessions)
     throw new StoreError({
       fact: `the store is in use by ${names.join(', ')}. Nothing was changed`,
       notes: ['A running replica would go on admitting old tokens.'],
       steps: [STOP_REPLICAS, ...REPEAT_RESUME],
     })
   }
+}
+
+/** Also withdraws those of interrupted attempts, which would stop the running replicas. */
+async function withdrawMarkers(
+  store: SharedStore,
+  own: CommandSession,
+  sessions: readonly StoredSession[],
+): Promise<void> {
+  const evicts = sessions.filter((other) => isOfResume(other) && other.session !== own.name)
+  await own.commit({ evicts })
+  await own.end()
+  if (!(await store.inspect()).sessions.some(isOfResume)) return
+  throw new StoreError({
+    fact: 'the store is in use, and refuses replicas because this command could not clean up',
+    steps: [REPEAT_COMMAND],
+  })
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { formatCommandInfo } from '../../src/core/store/metadata.ts'
+import { formatCommandInfo, isMarker } from '../../src/core/store/metadata.ts'
 import { MARKER_SILENCE_MS } from '../../src/core/store/migration-marker.ts'
 import { StoreError } from '../../src/core/store/store.ts'
 import { resume } from '../../src/stores/resume.ts'
@@ -14,6 +14,11 @@ const REQUEST = { generation: 2n, silenceMs: 0 }
 
 const replicaOf = (store: MemoryStore, about: object) => join(store, JSON.stringify(about))
 const floorOf = async (store: MemoryStore) => (await store.maintenance.status()).floor
+
+async function keepsReplicasOut(store: MemoryStore): Promise<boolean> {
+  const { isHalted, sessions } = await store.inspect()
+  return isHalted || sessions.some(isMarker)
+}
 
 /** Calls `meanwhile` before the store is inspected for the `nth` time. */
 function onInspection(store: MemoryStore, nth: number, meanwhile: () => Promise<unknown>): void {
@@ -129,8 +134,34 @@ for (const [who, about] of [
       ),
     )
     assert.deepEqual([(await store.inspect()).isHalted, await floorOf(store)], [false, undefined])
+    assert.equal(await keepsReplicasOut(store), false)
   })
 }
+
+/** A resume was interrupted while it checked whether the replica still runs. */
+async function interruptedCheck() {
+  const store = new MemoryStore()
+  const replica = await replicaOf(store, { sessionTtlMs: 300 })
+  const interrupt = () => assert.fail('interrupted')
+  await assert.rejects(resume(store, REQUEST, interrupt), /interrupted/)
+  assert.equal(await keepsReplicasOut(store), true)
+  return { store, replica }
+}
+
+test('no replica starts after a resume is interrupted during its check for replicas, until it is repeated', async () => {
+  const { store } = await interruptedCheck()
+  const said: string[] = []
+  await resume(store, REQUEST, (message) => said.push(message))
+  assert.doesNotMatch(said.join(), /migration/)
+  assert.deepEqual([await keepsReplicasOut(store), await floorOf(store)], [false, token('2.0')])
+})
+
+test('a resume that finds a running replica withdraws the marker of an interrupted attempt', async () => {
+  const { store, replica } = await interruptedCheck()
+  onInspection(store, 2, () => replica.commit())
+  await assert.rejects(resume(store, REQUEST, ignore), /in use by/)
+  assert.equal(await keepsReplicasOut(store), false)
+})
 
 test('a resume stops watching for running replicas once the store is halted', async () => {
   for (const nth of [1, 2]) {

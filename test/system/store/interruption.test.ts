@@ -195,7 +195,7 @@ const COMMANDS: Readonly<Record<string, Scenario>> = {
 
   /** The store is a backup from before the token 42, with the session of a replica. */
   async 'store resume'(store) {
-    const replica = await join(store, '{"sessionTtlMs":0,"silenceMs":1}')
+    const replica = await join(store, '{"sessionTtlMs":1,"silenceMs":1}')
     await replica.raise('/a', token('41'))
     await replica.raise('/leased', token('1.0'))
     // The generation does not supersede this lease, so the resume has to delete it.
