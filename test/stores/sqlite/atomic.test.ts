@@ -17,7 +17,7 @@ let files = 0
 const JOB = { scope: '/a', mark: token('9') }
 
 function open(t: TestContext, path = join(folder, `${files++}.db`)): Database {
-  const { db } = openFile(path, true)
+  const { db } = openFile(path, true, 'recovery')
   t.after(() => db.close())
   return db
 }
@@ -54,7 +54,7 @@ test('a reset that cannot record the last grant changes nothing', (t) => {
   assertUnchanged(db)
 })
 
-test('a restore that cannot store a mark changes nothing', async (t) => {
+test('a restore that cannot store a mark changes no mark, floor or lease', async (t) => {
   const [db, backup] = [failingAt(t, 'INSERT ON marks'), open(t)]
   pruneMarks(backup, [], JOB.mark)
   insert(backup, 'marks', ['/b 10'])

@@ -219,7 +219,14 @@ describe('nothing is restored, and nothing changes', () => {
       Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`/jobs/${i}`, '1'])),
       {},
     )
-    const before = contentOf(path)
+    const stateOf = async () => {
+      const store = await open(path, { create: false })
+      const key = await store.store.sealingKey(Buffer.from('new'))
+      const state = [await marksOf(store), await allLeases(store.store), key, store.earlier]
+      await store.close(true)
+      return [...state, readdirSync(dirname(path))]
+    }
+    const before = await stateOf()
     const file = join(dirname(backup), 'other.db')
     const change = (sql: string) => {
       copyFileSync(backup, file)
@@ -255,7 +262,7 @@ describe('nothing is restored, and nothing changes', () => {
         assert.match(error.message, expected)
         return true
       })
-      assert.deepEqual(contentOf(path), before)
+      assert.deepEqual(await stateOf(), before)
     }
   })
 
@@ -297,12 +304,12 @@ describe('a restore that is killed', () => {
   const KILLED = new URL('./restore-killed.js', import.meta.url)
   /** Before which of its files gets a name. */
   const states: Record<string, number[]> = {
-    whole: [2],
+    whole: [1, 2],
     damaged: [2, 3],
     'gone without its -wal': [2, 3],
   }
   for (const [state, steps] of Object.entries(states)) {
-    test(`a killed restore over a store that is ${state} leaves the old store or one that does not open, and can be repeated`, async () => {
+    test(`a killed restore over a store that is ${state} leaves a store that does not open, and can be repeated`, async () => {
       const { path, backup } = await makeBoth({ '/a': '2' }, {})
       const marks = await marksAt(path)
       if (state !== 'whole') harm(path, backup, state === 'damaged' ? NO_STORE : undefined)
@@ -313,9 +320,7 @@ describe('a restore that is killed', () => {
         }
         const child = fork(KILLED, [backup, copy, String(step)])
         assert.deepEqual(await once(child, 'exit'), [null, 'SIGKILL'])
-        const opening = open(copy, { create: false })
-        if (state === 'whole') await (await opening).close(true)
-        else await assert.rejects(opening, StoreError)
+        await assert.rejects(open(copy, { create: false }), StoreError)
         await restoreNow(backup, copy)
         assert.deepEqual(await marksAt(copy), marks)
       }

@@ -305,7 +305,7 @@ describe('a resume that is killed after any step', () => {
       if (error instanceof NoStoreError) return undefined
       throw error
     })
-    if (file === undefined) return 'unchanged'
+    if (file === undefined) return 'refused'
     try {
       if ((await leasesIn(file.store)).length > 0) {
         const mark = (await file.store.read('/known'))?.mark ?? token('0')
@@ -323,7 +323,7 @@ describe('a resume that is killed after any step', () => {
   }
 
   for (const isMissing of [false, true]) {
-    test(`a resume that is killed after any step has locked the old owners out, or left the store ${isMissing ? 'missing' : 'unchanged'}`, async (t) => {
+    test(`a resume that is killed after any step has locked the old owners out, or left the store ${isMissing ? 'missing' : 'suspended, unless it has only opened it'}`, async (t) => {
       const stages: string[] = []
       for (const path of await statesOf(t, isMissing ? newPath() : (await makeStore()).path)) {
         const stage = await stageOf(path)
@@ -331,7 +331,12 @@ describe('a resume that is killed after any step', () => {
         await resume(path)
         assert.equal(await stageOf(path), 'done')
       }
-      assert.deepEqual(stages, ['unchanged', 'waiting', 'done'])
+      assert.deepEqual(stages, [
+        ...(isMissing ? ['refused', 'waiting'] : ['unchanged']),
+        'refused',
+        'waiting',
+        'done',
+      ])
     })
   }
 })

@@ -206,7 +206,7 @@ describe('in SQLite', { skip: noFaultyDisk }, () => {
         assert.equal(refusal, undefined, `sync ${n}`)
         if (wasKilled) continue
         assert.ok(n > 2, 'the syncs are counted')
-        assert.equal(refusals > 0, isLost === true, 'some starts are refused')
+        assert.equal(refusals > 0, /^res(tore|ume)/.test(command), 'some starts are refused')
         t.diagnostic(`killed at each of ${n - 1} syncs`)
         return
       }
