@@ -17,16 +17,14 @@ const TAG = 'unfinished: '
 const aboutOf = (command: string) => formatCommandInfo(TAG + command, 0)
 
 /**
- * Returns false, and changes nothing, if the file already has a marker.
+ * Returns false, and changes nothing, if the file already has a marker. Must run in a transaction.
  *
  * @param command with its arguments, so that only a repetition has the same text
  */
 export function suspend(db: Database, command: string): boolean {
   if (readFormat(db).copy !== undefined) return false
-  db.transaction(() => {
-    changeFormat(db, { copy: 'backup' })
-    db.prepare('INSERT INTO earlier_runs (about) VALUES (?)').run(aboutOf(command))
-  })()
+  changeFormat(db, { copy: 'backup' })
+  db.prepare('INSERT INTO earlier_runs (about) VALUES (?)').run(aboutOf(command))
   return true
 }
 

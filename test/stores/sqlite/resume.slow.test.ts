@@ -331,12 +331,7 @@ describe('a resume that is killed after any step', () => {
         await resume(path)
         assert.equal(await stageOf(path), 'done')
       }
-      assert.deepEqual(stages, [
-        ...(isMissing ? ['refused', 'waiting'] : ['unchanged']),
-        'refused',
-        'waiting',
-        'done',
-      ])
+      assert.deepEqual(stages, [...(isMissing ? [] : ['unchanged']), 'refused', 'waiting', 'done'])
     })
   }
 })

@@ -76,6 +76,16 @@ for (const [name, command] of Object.entries(COMMANDS)) {
   }
 }
 
+for (const [name, command] of Object.entries(COMMANDS)) {
+  test(`no proxy uses the store if ${name} can write to its -wal, but fails at the checkpoint`, async () => {
+    const [path, backup] = [storeWith('/a 1'), storeWith('/a 2')]
+    const failure = "BEFORE UPDATE OF renewals ON run BEGIN SELECT raise(ABORT, 'staged'); END"
+    change(path, (db) => db.exec(`CREATE TRIGGER fail ${failure}`))
+    await assert.rejects(command(path, backup), /staged/)
+    assertRefused(path)
+  })
+}
+
 test('no proxy uses the store if a restore has no space to copy the backup', async (t) => {
   const [path, backup] = [storeWith('/a 1'), storeWith('/a 2')]
   t.mock.method(fs, 'copyFileSync', () => {

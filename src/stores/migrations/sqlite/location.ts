@@ -33,6 +33,7 @@ import {
   openErrorOf,
   openFile,
   readEarlierRuns,
+  type FirstChange,
   type OpenedFile,
   type Opener,
 } from '../../sqlite/file.ts'
@@ -91,15 +92,20 @@ export function locateStore(path: string): StoreLocation {
 }
 
 /** Like `openFile`, but first merges the store in the root of the volume, if there is one. */
-export function openLocated(location: StoreLocation, create: boolean, opener?: Opener): OpenedFile {
+export function openLocated(
+  location: StoreLocation,
+  create: boolean,
+  opener?: Opener,
+  first?: FirstChange,
+): OpenedFile {
   const { path, root } = location
   const former = openFormer(location)
   if (root === undefined || former === undefined) {
-    return withWarning(openFile(path, create, opener), location.warning)
+    return withWarning(openFile(path, create, opener, first), location.warning)
   }
   let opened: OpenedFile | undefined
   try {
-    opened = openFile(path, true, opener)
+    opened = openFile(path, true, opener, first)
     if (opened.created) giveTo(former.path, opened.path)
     const marks = mergeStores(opened.db, former.db)
     checkpoint(opened.db)
