@@ -1,6 +1,5 @@
 /** Plays a sequence, and checks the rules after each step. */
 import type { Slot } from '../cluster.ts'
-import { OVERDUE_TIMEOUTS } from '../settings.ts'
 import { CATCH_ALL, JOBS, Ledger, NONE, REPORTS, TASKS, V2 } from './ledger.ts'
 import { checkRules, type Claim, type Look } from './rules.ts'
 import { API_PORTS, SECOND, Site, type Options } from './site.ts'
@@ -20,11 +19,11 @@ export interface Played {
   readonly tested: ReadonlySet<Claim>
 }
 
-/** Within this time, writes have settled, the records are stored, and a dead replica is evicted. */
-const QUIET_MS = 15 * SECOND
-
-/** A write that hangs is overdue for ten times the `responseTimeout` of 2 s, and then settles. */
-const OVERDUE_MS = OVERDUE_TIMEOUTS * 2 * SECOND
+/**
+ * Within this time, writes have settled, the records are stored, and a dead replica is evicted. A write that hangs is
+ * overdue for 20 s first.
+ */
+const QUIET_MS = 30 * SECOND
 
 const FIRST_TOKEN = 1_000_000
 const WORKER = '10.0.0.1'
@@ -74,7 +73,7 @@ class Player {
 
   async take(step: Step): Promise<void> {
     if (step.kind === 'requests') await this.#sendAll(step)
-    else if (step.kind === 'wait') await this.#site.pass(step.ms, OVERDUE_MS + QUIET_MS)
+    else if (step.kind === 'wait') await this.#site.pass(step.ms, QUIET_MS)
     else if (step.kind === 'reload') await this.#reload(step.change)
     else await this.#restart(step.how, this.#site.cluster.slots[step.replica] as Slot)
   }
