@@ -5,7 +5,7 @@ import { test, type TestContext } from 'node:test'
 import { HistoryError, type History } from '../../src/evidence/history/history.ts'
 import { COMPARED_SCOPES } from '../../src/evidence/marks/low-marks.ts'
 import type { Builders } from '../../src/server/builders.ts'
-import { HOUR, stage, type Stage } from '../support/explain/stage.ts'
+import { HOUR, JOBS, stage, type Stage } from '../support/explain/stage.ts'
 import { request, temporaryFolder, until } from '../support/harness.ts'
 import { leased, release } from '../support/lease/asks.ts'
 import { RESUME, resultsOf, siteOf, stop } from '../support/stores/resuming.ts'
@@ -168,4 +168,30 @@ test('a write waits for a comparison whose first attempts fail', async (t) => {
   await it.restart(undefined, {}, deleteStore(it))
   assert.match((await it.send(WRITE, 41)).body, /has lost marks/)
   assert.ok(failures < 0)
+})
+
+/** The store goes back to a copy, which has the former lease of the scope, and lacks the last. */
+async function loseLastLease(it: Stage, settings: object) {
+  const [store, copy] = [`${it.data}/fence.db`, `${it.data}/copy.db`]
+  const former = await leased(it.port, { scope: '/jobs/17' })
+  await it.restart(undefined, {}, () => copyFile(store, copy))
+  await release(it.port, former.lease)
+  const last = await leased(it.port, { scope: '/jobs/17' })
+  await it.restart({ leases: true, ...settings }, {}, () => copyFile(copy, store))
+  return { former, last }
+}
+
+const OBSERVING = { routes: [{ path: JOBS, mode: 'observe' }] }
+
+test('an acquire that was queued before the refusals began is not granted', async (t) => {
+  const it = await stage(t, { leases: true })
+  const { former } = await loseLastLease(it, OBSERVING)
+  const body = JSON.stringify({ scope: '/jobs/17', holder: 'queued-job', wait: '20s' })
+  const headers = { 'Content-Type': 'application/json' }
+  const queued = it.send('POST /_fencing/leases', undefined, undefined, { body, headers })
+  await until(async () => (await it.run('show /jobs/17')).text.includes('queued-job'))
+  await it.reload({ leases: true })
+  await release(it.port, former.lease)
+  assert.match((await queued).body, /"status":503.*has lost marks/)
+  assert.match((await it.run('status')).text, /The store has lost marks/)
 })

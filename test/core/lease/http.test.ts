@@ -603,6 +603,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
     monotonicClock,
     reports,
     () => true,
+    () => true,
   )
   const gauges = {
     ready: () => true,

@@ -66,6 +66,7 @@ export class Service {
       clock,
       events,
       isNamed,
+      () => true,
     )
   }
 
