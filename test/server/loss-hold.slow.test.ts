@@ -195,3 +195,25 @@ test('an acquire that was queued before the refusals began is not granted', asyn
   assert.match((await queued).body, /"status":503.*has lost marks/)
   assert.match((await it.run('status')).text, /The store has lost marks/)
 })
+
+test('a token that an observing proxy has granted a second time does not end the loss', async (t) => {
+  const it = await stage(t, { leases: true })
+  const { former, last } = await loseLastLease(it, OBSERVING)
+  await release(it.port, former.lease)
+  it.pass(1_000)
+  assert.equal((await leased(it.port, { scope: '/jobs/17' })).token, last.token)
+  await it.restart()
+  assert.equal((await it.send(WRITE, last.token)).status, 503)
+})
+
+test('the refusals outlast the entries of the history', async (t) => {
+  const it = await afterWrite(t)
+  await it.restart(undefined, {}, deleteStore(it))
+  assert.equal((await it.send(WRITE, 41)).status, 503)
+  it.pass(32 * 24 * HOUR)
+  await it.run('status')
+  await it.restart()
+  assert.equal((await it.send(WRITE, 41)).status, 503)
+  assert.equal((await it.run('raise /jobs/17 42')).code, 0)
+  await until(async () => (await it.send(WRITE, 42)).status === 200)
+})

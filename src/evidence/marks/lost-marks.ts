@@ -2,7 +2,8 @@
  * Compares the store with the history, which outlives a deleted, replaced or restored store.
  *
  * A loss is reported until every scope in the history is protected again: its mark has reached its
- * highest token, or a resume has put the floor above that token.
+ * highest token, or a resume has put the floor above that token. The record of the loss keeps one
+ * such scope, so the loss does not end when the history drops its entries.
  */
 import { commandLine } from '../../base/command.ts'
 import type { Conditions } from '../../model/conditions.ts'
@@ -13,6 +14,7 @@ import { isMarker } from '../../core/store/metadata.ts'
 import type { SharedStore, Store } from '../../core/store/store.ts'
 import type { History, HistoryEntry, HistoryQuery } from '../history/history.ts'
 import type { Recorder } from '../records/recorder.ts'
+import type { LostMarks } from '../records/types.ts'
 import { KeyChanges } from './key-changes.ts'
 import {
   COMPARED_SCOPES,
@@ -43,6 +45,11 @@ interface Used extends Expected {
   readonly uses: readonly Use[]
 }
 
+/** Resolves to the scopes of a loss that are still unprotected. */
+type Recheck = (known: LostMarks) => Promise<readonly Expected[]>
+
+type Entry = Pick<HistoryEntry, 'event' | 'scope' | 'token' | 'until'>
+
 /** The events that record a change of the mark. */
 const OF_CHANGES = OF_MARKS.filter((event) => event !== 'write')
 
@@ -69,7 +76,7 @@ export class LostMarksCheck {
   readonly #startedAt = Date.now()
   #isCompared = false
   /** The scopes that a known loss affects, according to the history entries from `since` on. */
-  #lost: { readonly since: number; readonly marks: LowMarks } | undefined
+  #lost: { readonly since: number; readonly recheck: Recheck } | undefined
 
   /** `name` tells apart the proxies that share a data directory. */
   constructor(dependencies: LostMarksDependencies, name: string) {
@@ -167,14 +174,26 @@ export class LostMarksCheck {
     const known = recorder.lostMarks
     if (known === undefined) return
     const { since } = this.#keyChanges
-    if (this.#lost?.since !== since) this.#lost = { since, marks: this.#listLost(since) }
-    this.#publish(await this.#lost.marks.recheck(), known.at)
+    if (this.#lost?.since !== since)
+      this.#lost = { since, recheck: this.#listLost(since, known.at) }
+    this.#publish(await this.#lost.recheck(known), known.at)
   }
 
-  #listLost(since: number): LowMarks {
+  #listLost(since: number, lostAt: number): Recheck {
     const { store, history } = this.#dependencies
     const judgedUntil = this.#resets.judgedUntil()
-    return new LowMarks({ store, history, since, expect: (page) => usedIn(page, judgedUntil) })
+    // The times in a shared store come from other clocks, or from a migration.
+    const wasLost = ({ token, uses }: Used) =>
+      !this.#isShared && uses.some((use) => use.token === token && use.until <= lostAt)
+    const expect = (entries: readonly Entry[]) =>
+      usedIn(entries, judgedUntil).map((used) => (wasLost(used) ? { ...used, lostAt } : used))
+    const marks = new LowMarks({ store, history, since, expect })
+    return async ({ scope, token }) => {
+      const low = await marks.recheck()
+      if (low.length > 0 || lostAt <= since) return low
+      const until = new Date(lostAt).toISOString()
+      return findTooLow(store, expect([{ event: 'takeover', scope, token, until }]))
+    }
   }
 
   #publish(lost: readonly Expected[], at: number): void {
@@ -193,7 +212,7 @@ export class LostMarksCheck {
  * a lower one may have passed after a loss. A reset explains all earlier tokens, so its time is
  * added to `judgedUntil`, and older entries are skipped. `entries` must be sorted newest first.
  */
-function usedIn(entries: readonly HistoryEntry[], judgedUntil: Map<string, number>): Used[] {
+function usedIn(entries: readonly Entry[], judgedUntil: Map<string, number>): Used[] {
   const uses: Use[] = []
   for (const { event, scope, token: text = '', until: time } of entries) {
     const [token, until] = [parseToken(text), Date.parse(time)]

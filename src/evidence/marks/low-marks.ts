@@ -4,6 +4,7 @@
  */
 import type { Token } from '../../model/token.ts'
 import { impliedMark } from '../../core/store/maintenance.ts'
+import { isGrant } from '../../core/store/metadata.ts'
 import { batches } from '../../core/store/pages.ts'
 import type { MarkRow, Store } from '../../core/store/store.ts'
 import type { History, HistoryEntry } from '../history/history.ts'
@@ -12,6 +13,11 @@ import type { History, HistoryEntry } from '../history/history.ts'
 export interface Expected {
   readonly scope: string
   readonly token: Token
+  /**
+   * When the store was found to lack the token, in ms since 1970. A later grant of the same token
+   * gives it a second holder, so the mark must then rise above it.
+   */
+  readonly lostAt?: number
 }
 
 /** The events whose token was the scope's mark at the time. */
@@ -52,7 +58,8 @@ export async function findTooLow<T extends Expected>(
     found.push(...(await Promise.all(batch.map(read))))
   // Read again, so that the floors cover every mark that was pruned meanwhile.
   const floors = await store.maintenance.status()
-  return found.filter(({ token, stored }) => {
+  return found.filter(({ token, lostAt = Infinity, stored }) => {
+    if (stored?.mark === token) return isGrant(stored.raisedBy) && stored.raisedAt > lostAt
     const mark = stored?.mark ?? impliedMark(token, floors)
     return mark === undefined || mark < token
   })

@@ -370,7 +370,6 @@ export class Recorder<Write extends RecordedWrite = RecordedWrite> {
       if (isRemoved && now - record.until > NIGHTLY_MS) this.#routes.retire(record)
     }
     if ((this.#summary.leases.sendersSince ?? now) < keptSince) this.#summary.leases.senders = []
-    if ((this.#summary.lostMarks?.at ?? now) < keptSince) this.#summary.lostMarks = undefined
   }
 
   /** A request can outlast the reload that has replaced its upstream. */

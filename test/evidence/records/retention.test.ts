@@ -42,7 +42,6 @@ test('no path, sender or name outlasts history.keep, even if similar writes go o
     outcome: { kind: 'unknown', why: 'timeout' },
     upstreamMs: 60_000,
   })
-  it.recorder.lostMarks = { at: it.now, scopes: 1, scope: '/jobs/4711', token: '1' }
   it.now += DAY_MS - HOUR_MS
   write(1, '10.0.0.1')
   assert.match(formatRecords(it.recorder.read()), personal)
@@ -82,10 +81,9 @@ test('each kind of detail is kept for exactly history.keep', () => {
     client: undefined,
     traceId: undefined,
   })
-  it.recorder.lostMarks = { at: now, scopes: 1, scope: '/jobs/1', token: '1' }
   const detailsAfter = (ms: number) => {
     Object.defineProperty(it, 'now', { value: now + ms })
-    const { routes, owners, withToken, passed, invalid, leases, lostMarks } = it.recorder.read()
+    const { routes, owners, withToken, passed, invalid, leases } = it.recorder.read()
     const { slowest, overdue, unfinished, timeout, recent, rows } = routes[0] ?? assert.fail()
     const details = {
       slowest,
@@ -96,7 +94,6 @@ test('each kind of detail is kept for exactly history.keep', () => {
       owners,
       withToken,
       passed,
-      lostMarks,
       stale: recent.stale,
       tokenless: recent.tokenless,
       invalid: invalid?.groups,
@@ -106,7 +103,7 @@ test('each kind of detail is kept for exactly history.keep', () => {
       [value].flat().length > 0 ? name : [],
     )
   }
-  assert.equal(detailsAfter(DAY_MS).length, 13)
+  assert.equal(detailsAfter(DAY_MS).length, 12)
   assert.deepEqual(detailsAfter(DAY_MS + 1), [])
 })
 
