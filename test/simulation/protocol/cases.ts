@@ -5,6 +5,7 @@ import { leaderModel, type LeaderDefect } from './leader.ts'
 import { protocolModel } from './protocol.ts'
 import { FLOOR_DEFECTS, floorModel, type FloorDefect } from './prune-floor.ts'
 import { PRUNE_DEFECTS, pruneModel, type PruneDefect } from './prune.ts'
+import { RESTART_DEFECTS, restartModel, type RestartDefect } from './restart.ts'
 import { ROLLBACK_DEFECTS, rollbackModel, type RollbackDefect } from './rollback.ts'
 import { severalModel, type SeveralDefect, type Tokens } from './several.ts'
 import type { Defect, Faults, Options } from './state.ts'
@@ -95,6 +96,11 @@ function rollback(defect?: RollbackDefect): Case {
   return { name: defect ?? 'rollback', expected, run: () => explore(rollbackModel(defect)) }
 }
 
+function restart(defect?: RestartDefect): Case {
+  const expected = defect === undefined ? 'holds' : 'unsafe'
+  return { name: defect ?? 'restart', expected, run: () => explore(restartModel(defect)) }
+}
+
 function creation(defect?: CreationDefect): Case {
   const expected = defect === undefined ? 'holds' : 'unsafe'
   return { name: defect ?? 'creation', expected, run: () => explore(creationModel(defect)) }
@@ -144,6 +150,8 @@ export const CASES: readonly Case[] = [
   ...FLOOR_DEFECTS.map(floor),
   rollback(),
   ...ROLLBACK_DEFECTS.map(rollback),
+  restart(),
+  ...RESTART_DEFECTS.map(restart),
   creation(),
   ...CREATION_DEFECTS.map(creation),
 ]
