@@ -37,10 +37,11 @@ export class LossHold {
     this.#dependencies = dependencies
   }
 
-  holdOf(routes: readonly string[]): Hold | undefined {
-    const { recording, replica, clock } = this.#dependencies
+  /** Without `routes`, it returns the hold on grants. */
+  holdOf(routes?: readonly string[]): Hold | undefined {
+    const { recording, replica, config, clock } = this.#dependencies
     const { marks } = recording
-    if (marks === 'no known loss' || !this.#appliesTo(routes)) return undefined
+    if (marks === 'no known loss' || !refusesAfterLoss(config(), routes)) return undefined
     if (!replica.isValid) return unavailable(REFUSALS.unavailable.detail)
     const checked = (this.#checking ??= this.#check())
     if (marks === 'lost') {
@@ -54,16 +55,6 @@ export class LossHold {
     return unavailable(COMPARING, () => within(clock, leftMs, checked).then(() => true))
   }
 
-  holdOfGrants(): Hold | undefined {
-    return this.holdOf(this.#dependencies.config().routes.map(({ path }) => path))
-  }
-
-  #appliesTo(routes: readonly string[]): boolean {
-    const config = this.#dependencies.config()
-    if (config.store.create === 'always') return false
-    return config.routes.some(({ path, mode }) => mode === 'enforce' && routes.includes(path))
-  }
-
   async #check(): Promise<void> {
     const { recording, clock } = this.#dependencies
     const pauseMs = (this.#checkedAt ?? -Infinity) + CHECK_PAUSE_MS - clock.now()
@@ -72,6 +63,14 @@ export class LossHold {
     this.#checkedAt = clock.now()
     this.#checking = undefined
   }
+}
+
+/** Whether a loss of marks stops the requests of one of these routes. By default, of any route. */
+export function refusesAfterLoss(config: Config, routes?: readonly string[]): boolean {
+  if (config.store.create === 'always') return false
+  return config.routes.some(
+    ({ path, mode }) => mode === 'enforce' && (routes?.includes(path) ?? true),
+  )
 }
 
 function unavailable(detail: string, whenReleased?: Hold['whenReleased']): Hold {

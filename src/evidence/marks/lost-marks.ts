@@ -32,6 +32,8 @@ export interface LostMarksDependencies {
   readonly recorder: Pick<Recorder, 'lostMarks'>
   readonly conditions: Conditions
   readonly config: () => Config
+  /** Called in each check while there is a loss, or a possible one. Neither ends while it rejects. */
+  readonly onLoss: () => Promise<void> | undefined
 }
 
 /** A history entry whose token was the mark at the time. */
@@ -169,7 +171,8 @@ export class LostMarksCheck {
   }
 
   async #recheck(): Promise<void> {
-    const { store, recorder, config } = this.#dependencies
+    const { store, recorder, config, onLoss } = this.#dependencies
+    if (recorder.lostMarks !== undefined || this.possibleLosses.length > 0) await onLoss()
     await this.#resets.recheck(store, config().history.keepMs)
     const known = recorder.lostMarks
     if (known === undefined) return

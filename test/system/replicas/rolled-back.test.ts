@@ -1,10 +1,10 @@
-/** A paused replica returns to a store that has evicted it. */
+/** A paused or stopped replica returns to a store that has evicted it, or has never known it. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { describe, test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { CLI } from '../../support/built.ts'
-import { until, write } from '../../support/harness.ts'
+import { temporaryFolder, until, write } from '../../support/harness.ts'
 import { pause } from '../../support/pause.ts'
 import { SHORT_WAITS, type Started } from '../../support/program.ts'
 import { lackingHistory, releasedCli } from '../../support/releases.ts'
@@ -60,6 +60,26 @@ for (const { name, skip, start } of LOSING_SERVERS) {
       assert.equal(await verdict(paused, '41'), 409)
     })
 
+    for (const session of ['listed', 'evicted', 'unknown']) {
+      test(`a stopped replica halts the store at its start, if its session is ${session} there`, async (t) => {
+        const { store, backUp, restore } = await start(t)
+        const fleet = await startFleet(t, { store: () => store }, SHORT_WAITS)
+        const settings = { data: await temporaryFolder(t) }
+        let replica = await fleet.join(settings)
+        assert.equal(await verdict(replica, '41'), 200)
+        await backUp()
+        if (session === 'unknown') replica = await stop(replica).then(() => fleet.join(settings))
+        assert.equal(await verdict(replica, '42'), 200)
+        await stop(replica)
+        await restore()
+        const newcomer = await fleet.join()
+        if (session === 'evicted') await untilEvicts(newcomer)
+        await fleet.start(settings)
+        await until(() => newcomer.events('marks_lost').length > 0, 'it reports the loss', 20_000)
+        assert.equal((await write(newcomer.port, 41)).status, 503)
+      })
+    }
+
     for (const { build, skip, cli } of BUILDS) {
       test(`the paused replica rejoins after a resume by ${build}`, { skip }, async (t) => {
         const { paused, resume } = await rollBack(t, await start(t))
@@ -71,6 +91,23 @@ for (const { name, skip, start } of LOSING_SERVERS) {
 }
 
 overEach(2, (server) => {
+  test('a replica that finds the entries of another proxy in its history halts no store', async (t) => {
+    const own = await startFleet(t, server(), SHORT_WAITS)
+    const other = await startFleet(t, server(), SHORT_WAITS)
+    const data = await temporaryFolder(t)
+    const healthy = await own.join()
+    const [first, neighbour] = [await own.join({ data }), await other.join({ data })]
+    assert.equal(await verdict(neighbour, '7', 18), 200)
+    await stop(neighbour)
+    assert.equal(await verdict(first, '41'), 200)
+    await stop(first)
+    const second = await own.join({ data })
+    await until(async () => (await write(second.port, 41)).body.includes('has lost marks'))
+    await stop(second)
+    assert.equal(await verdict(healthy, '42'), 200)
+    assert.deepEqual(healthy.events('marks_lost'), [])
+  })
+
   for (const [i, { build, cli }] of BUILDS.entries()) {
     const title = `without a loss, a replica of ${build} rejoins after the other build has evicted it`
     test(title, { skip: lackingHistory() }, async (t) => {
