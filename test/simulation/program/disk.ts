@@ -3,7 +3,16 @@
  * message between the two is an event of the machine. So a kill can come before a commit, or before its response.
  */
 import { EventEmitter } from 'node:events'
-import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { MessagePort, Worker } from 'node:worker_threads'
@@ -41,6 +50,16 @@ export class Disk {
   erase(): void {
     rmSync(this.#folder, { recursive: true })
     mkdirSync(this.#folder)
+  }
+
+  /** Copies the files as they are now. Returns a function that puts them in the place of a store that is not open. */
+  copy(): () => void {
+    const read = (name: string) => [name, readFileSync(join(this.#folder, name))] as const
+    const files = readdirSync(this.#folder).map(read)
+    return () => {
+      this.erase()
+      for (const [name, bytes] of files) writeFileSync(join(this.#folder, name), bytes)
+    }
   }
 
   /** Opens the store in the current process. */

@@ -12,10 +12,19 @@ import { ENFORCING } from './enforcing.ts'
 import { MIGRATION } from './migration.ts'
 import { OVERDUE } from './overdue.ts'
 import { RENAMING } from './renaming.ts'
+import { ROLLBACK } from './rollback.ts'
 import { SESSIONS } from './sessions.ts'
 import { SETTLING } from './settling.ts'
 
-const CASES = { ...SETTLING, ...OVERDUE, ...ENFORCING, ...RENAMING, ...SESSIONS, ...MIGRATION }
+const CASES = {
+  ...SETTLING,
+  ...OVERDUE,
+  ...ENFORCING,
+  ...RENAMING,
+  ...SESSIONS,
+  ...MIGRATION,
+  ...ROLLBACK,
+}
 
 export type CaseName = keyof typeof CASES
 

@@ -8,6 +8,8 @@ import { OverdueWrites } from '../../../../src/core/proxy/upstream/overdue.ts'
 import { formatSessionInfo, type SessionInfo } from '../../../../src/core/store/metadata.ts'
 import type { Store } from '../../../../src/core/store/store.ts'
 import type { History } from '../../../../src/evidence/history/history.ts'
+import { LossHalt } from '../../../../src/server/loss-halt.ts'
+import { LossHold } from '../../../../src/server/loss-hold.ts'
 import type { CASE_SEEDS } from '../../../support/simulation/seeds.ts'
 import { withCalls } from '../../../support/store.ts'
 import {
@@ -208,5 +210,16 @@ export const CASE_DEFECTS: Readonly<Record<string, CaseDefect>> = {
     case: 'longer-session-ttl',
     rules: [7],
     seed: 'replicasWithLeases',
+  },
+  'no-hold-after-loss': {
+    patch: () => void mock.method(LossHold.prototype, 'holdOf', () => undefined),
+    case: 'rollback-while-down',
+    rules: [5, 21],
+    seed: 'sqliteWithLeases',
+  },
+  'loss-kept-from-other-replicas': {
+    patch: () => void mock.method(LossHalt.prototype, 'haltIfRolledBack', () => Promise.resolve()),
+    case: 'rollback-while-down',
+    rules: [5, 21],
   },
 }
