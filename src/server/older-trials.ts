@@ -33,6 +33,8 @@ export function waitForOlderTrials(components: Components): void {
 
 /** Whether a replica of 1.0.4 has the same routes with other modes, or alone has `--observe`. */
 async function findsTrial({ peerClient, replica, settings }: Components): Promise<boolean> {
+  // The digests show no direction, so the difference might be this replica's own trial.
+  if (settings.current.announced.unfenced !== undefined) return false
   const older = replica.status.olderReplicas
   const { replies = [] } = (await peerClient?.ask('report', undefined)) ?? {}
   const { config, fencing } = settings.current
