@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { MarkCache } from '../../../src/core/fence/mark-cache.ts'
+import { FIRST_ISSUED } from '../../../src/model/token.ts'
 
 const LIMIT = 10
 
@@ -12,7 +13,8 @@ function createCache() {
     dropped: (scope) => dropped.push(scope),
   })
   const use = (scope: string) =>
-    cache.get(scope) ?? cache.set(scope, { token: 1n, state: 'clear', spentBy: undefined })
+    cache.get(scope) ??
+    cache.set(scope, { token: FIRST_ISSUED, state: 'clear', spentBy: undefined })
   return { cache, dropped, use }
 }
 
