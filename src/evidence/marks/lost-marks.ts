@@ -194,6 +194,9 @@ export class LostMarksCheck {
     return async ({ scope, token }) => {
       const low = await marks.recheck()
       if (low.length > 0 || lostAt <= since) return low
+      // While the history has the token, its entry decides, because a new key may have excused it.
+      const query = { scope, events: OF_MARKS, before: lostAt, limit: HISTORY_PAGE }
+      if ((await history.find(query)).some((entry) => entry.token === token)) return []
       const until = new Date(lostAt).toISOString()
       return findTooLow(store, expect([{ event: 'takeover', scope, token, until }]))
     }
