@@ -63,6 +63,8 @@ class Player {
   /** The owner's token, for each scope in which it has reached the API. */
   readonly #tokens = new Map<string, number>()
   #requests = 0
+  /** When the last write that hangs has settled, on the machine's clock. */
+  #quietAt = 0
 
   constructor(site: Site, sequence: Sequence) {
     this.#site = site
@@ -97,7 +99,8 @@ class Player {
     ledger.versions.push({ ...ledger.settings, ...change })
     site.settings = fileOf(ledger.sequence, ledger.settings)
     for (const slot of site.running) site.cluster.reload(slot)
-    await site.machine.sleep(3 * SECOND)
+    // A changed route refuses writes until an overdue one has settled, and the ledger does not model that.
+    await site.machine.sleep(Math.max(3 * SECOND, this.#quietAt - site.machine.now))
   }
 
   async #restart(how: 'stop' | 'kill' | 'leave', slot: Slot): Promise<void> {
@@ -170,6 +173,7 @@ class Player {
           token !== '' && (route === CATCH_ALL || route === TASKS) ? scope : undefined,
       },
     })
+    if (answer === 'hang') this.#quietAt = this.#site.machine.now + QUIET_MS
     if (hasArrived && token === owners && route !== NONE) this.#tokens.set(scope, owners)
     ledger.entries.push({
       at: this.#site.now,
