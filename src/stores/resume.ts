@@ -53,8 +53,8 @@ const isMigration = (session: StoredSession) => isMarker(session) && !isOfResume
 /**
  * Refuses while a replica commits. Otherwise halts the store, waits until the last writes have
  * settled, and resumes the store at `generation`. If this is interrupted, no replica starts on the
- * store until it is repeated. The store stays halted if it has tokens of `generation`, or if it was refusing writes and
- * already had that generation. Rejects with a `StoreError`.
+ * store until it is repeated. The store stays halted if it has tokens of `generation`, or if it was
+ * refusing writes and already had that generation. Rejects with a `StoreError`.
  *
  * @param request its `name` identifies the store in messages
  * @param report receives progress messages
@@ -140,7 +140,7 @@ async function refuseIfInUse(
   if (ttlMs === 0) return
   const marker = new CommandSession(store, COMMAND, MARKER_SILENCE_MS, MARKER)
   // A marker would initialize a new store. A halt also works on some stores that accept no commit.
-  const isMarked = !found.isNew && (await marker.begin().catch(ignoreStoreError)) !== undefined
+  if (!found.isNew) await marker.begin().catch(ignoreStoreError)
   report(`checks for ${formatDuration(ttlMs)} that no replica is running`)
   const deadline = performance.now() + ttlMs
   while (performance.now() < deadline) {
@@ -152,7 +152,7 @@ async function refuseIfInUse(
       .filter((session) => !isOfResume(session))
       .map(({ session, about }) => sessionAddress(about) ?? `the session ${session}`)
     if (names.length === 0) continue
-    if (isMarked) await withdrawMarkers(store, marker, now.sessions)
+    if (now.sessions.some(isOfResume)) await withdrawMarkers(store, marker, now.sessions)
     throw new StoreError({
       fact: `the store is in use by ${names.join(', ')}. Nothing was changed`,
       notes: ['A running replica would go on admitting old tokens.'],
@@ -168,7 +168,7 @@ async function withdrawMarkers(
   sessions: readonly StoredSession[],
 ): Promise<void> {
   const evicts = sessions.filter((other) => isOfResume(other) && other.session !== own.name)
-  await own.commit({ evicts })
+  await own.commit({ evicts }).catch(ignoreStoreError)
   await own.end()
   if (!(await store.inspect()).sessions.some(isOfResume)) return
   throw new StoreError({

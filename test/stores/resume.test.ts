@@ -163,6 +163,23 @@ test('a resume that finds a running replica withdraws the marker of an interrupt
   assert.equal(await keepsReplicasOut(store), false)
 })
 
+for (const nth of [1, 2]) {
+  test(`a resume says that its marker stays beside a running replica, if its commit ${nth} fails`, async () => {
+    const store = new MemoryStore()
+    const replica = await replicaOf(store, { sessionTtlMs: 300 })
+    const commit = store.commit.bind(store)
+    let count = 0
+    store.commit = async (changes) => {
+      if (changes.session === replica.session || ++count < nth) return commit(changes)
+      // Only the response to the opening is lost.
+      if (changes.opens !== undefined) await commit(changes)
+      return { refused: 'evicted' }
+    }
+    onInspection(store, 2, () => replica.commit())
+    await assert.rejects(resume(store, REQUEST, ignore), /could not clean up/)
+  })
+}
+
 test('a resume stops watching for running replicas once the store is halted', async () => {
   for (const nth of [1, 2]) {
     const store = new MemoryStore()
