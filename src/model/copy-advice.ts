@@ -2,11 +2,19 @@
 import type { Case } from '../base/explanation.ts'
 import { generationSteps, RESUME } from './no-store-advice.ts'
 
-/** A file that has the marks of a store, but may lack newer ones: a backup, or a migration's source. */
+/**
+ * A file that has the marks of a store, but may lack newer ones: a backup, or a migration's source.
+ * An unfinished `restore` or `store resume` leaves the marker of a backup too.
+ */
 export type CopyKind = 'backup' | 'migrated'
 
+/** Follows "the file". */
+export const IS_BACKUP = 'is a backup, or its restore or resume has not finished'
+
+export const IF_UNFINISHED = 'If "restore" or "store resume" has not finished'
+
 export const WHY_NO_COPY: Readonly<Record<CopyKind, string>> = {
-  backup: 'It lacks the marks that have risen since it was made, so stale writes could pass.',
+  backup: 'It may lack the newest marks, so stale writes could pass.',
   migrated:
     'It lacks the marks that have risen in the shared store since, so stale writes could pass.',
 }
@@ -26,7 +34,8 @@ export function copyCases(kind: CopyKind, file: string): Case[] {
   ]
   if (kind === 'backup') {
     return [
-      { condition: 'Only if no mark has risen since the backup was made', steps: [useAsItIs] },
+      { condition: IF_UNFINISHED, steps: [{ text: 'Repeat that command, and follow its steps.' }] },
+      { condition: 'Or, only if no mark has risen since the backup was made', steps: [useAsItIs] },
       { condition: 'Otherwise', steps: lockOut },
     ]
   }

@@ -43,7 +43,11 @@ export const FINISH_MIGRATION: Explanation = {
   cases: [
     { condition: 'If it is still running', steps: [{ text: 'Wait until it has finished.' }] },
     {
-      condition: 'Or, if you still have the FILE that it copied',
+      condition: 'Or, if it was "store resume"',
+      steps: [{ text: 'Repeat that command, and follow its steps.' }],
+    },
+    {
+      condition: 'Or, if you still have the FILE that the migration copied',
       steps: [
         {
           text: 'Repeat it with that same file:',

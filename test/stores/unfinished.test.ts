@@ -65,7 +65,10 @@ test('an unfinished migration is not completed by migrating a different store', 
   const [store, other] = [new MemoryStore(), new MemoryStore()]
   const from = await interruptMigration(store)
   await fill(other, { '/b': '1' })
-  await assert.rejects(migrate(other, store, 0, ignore), /were copied, but a migration .* has not/)
+  await assert.rejects(
+    migrate(other, store, 0, ignore),
+    /were copied, but .* a migration .* has not/,
+  )
   await migrate(from, store, 0, ignore)
   assert.deepEqual(await marksIn(store), { '/a': '42', '/b': '1', '/leased': '1' })
 })

@@ -2,6 +2,8 @@
  * The session of `store migrate` is a marker: it shows that the target store is incomplete. The
  * session opens before anything is copied, and ends when the copy is complete. No replica evicts
  * it: only the same migration or `store resume` does.
+ *
+ * `store resume` sets such a marker too, while it checks that no replica is running.
  */
 import { createHash, type Hash } from 'node:crypto'
 import type { Explanation } from '../../base/explanation.ts'
@@ -18,12 +20,13 @@ export const MARKER_SILENCE_MS = 100 * 365 * 86_400_000
  */
 export const STALLED_MS = 30_000
 
-const UNFINISHED = 'a migration into this store has not finished, so marks are missing'
+const UNFINISHED =
+  '"store resume" or a migration into this store has not finished, so marks may be missing'
 
 export const UNFINISHED_MIGRATION: Explanation = {
   fact: UNFINISHED,
   oneLine: [
-    `${UNFINISHED}. If it is no longer running, repeat it with the same file: `,
+    `${UNFINISHED}. If that command is no longer running, repeat it. A migration needs the same file: `,
     { name: 'store migrate', rest: '--from FILE' },
     '. If that file is lost, run: ',
     RESUME,

@@ -1,4 +1,10 @@
-import { copyCases, WHY_NO_COPY, type CopyKind } from '../../model/copy-advice.ts'
+import {
+  copyCases,
+  IF_UNFINISHED,
+  IS_BACKUP,
+  WHY_NO_COPY,
+  type CopyKind,
+} from '../../model/copy-advice.ts'
 import type { Explanation } from '../../base/explanation.ts'
 import {
   NO_STORE_REMEDY,
@@ -32,11 +38,11 @@ export class CopyError extends NoStoreError {
 
 /** The explanation of a `CopyError`. */
 export function describeCopy(copy: CopyKind, path: string): Explanation {
-  const what = copy === 'backup' ? 'is a backup' : 'was migrated to a shared store'
-  const fact = `the file ${path} ${what}, and is not used as a store`
+  const what = copy === 'backup' ? `${IS_BACKUP}, so it` : 'was migrated to a shared store, and'
+  const fact = `the file ${path} ${what} is not used as a store`
   const remedy =
     copy === 'backup'
-      ? 'Run'
+      ? `${IF_UNFINISHED}, repeat it. Otherwise run`
       : 'Use the shared store instead. To go back to the file, stop all replicas for good, and run'
   return {
     fact,
