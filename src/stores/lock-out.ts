@@ -3,6 +3,7 @@ import type { Explanation, Step } from '../base/explanation.ts'
 import { generationSteps, RESUME } from '../model/no-store-advice.ts'
 import { STOP_REPLICAS } from '../model/stop-advice.ts'
 import { joinToken, splitToken, type Token } from '../model/token.ts'
+import { sessionAddress } from '../core/store/metadata.ts'
 import { StoreError } from '../core/store/store.ts'
 
 /**
@@ -46,6 +47,28 @@ export function refuseUsedGeneration(generation: bigint, known: KnownTokens): vo
       {
         text: `Repeat this command with a generation above ${used}, and above that of every lost token.`,
       },
+    ],
+  })
+}
+
+/** Begins the address of the run that records a command in a suspended store (sqlite/suspend.ts). */
+export const UNFINISHED_TAG = 'unfinished: '
+
+/**
+ * Refuses `--current` for an SQLite store that a command with a generation has suspended. The
+ * operator has said that this store lacks marks.
+ */
+export function refuseIfOutdated(earlierRuns: readonly { readonly about: string | null }[]): void {
+  const addresses = earlierRuns.map(({ about }) => sessionAddress(about ?? '') ?? '')
+  const command = addresses.find((address) => address.startsWith(UNFINISHED_TAG))
+  const generation = command?.match(/ (\d+)$/)?.[1]
+  if (generation === undefined) return
+  throw new StoreError({
+    fact: `a restore or resume with generation ${generation} has not finished, so --current is refused. Nothing was changed`,
+    notes: ['That command was to lock old owners out. With --current, they could write again.'],
+    steps: [
+      ...generationSteps(),
+      { text: 'Repeat this command with --generation N in place of --current.' },
     ],
   })
 }

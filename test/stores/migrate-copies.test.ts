@@ -9,6 +9,7 @@ import type { Recovery } from '../../src/stores/lock-out.ts'
 import { migrate } from '../../src/stores/migrate.ts'
 import { peekFormat } from '../../src/stores/sqlite/format.ts'
 import { restore } from '../../src/stores/sqlite/restore.ts'
+import { resumeFile } from '../../src/stores/sqlite/resume.ts'
 import { openSource } from '../../src/stores/sqlite/source.ts'
 import { SqliteStore } from '../../src/stores/sqlite/sqlite.ts'
 import { temporaryFolder } from '../support/harness.ts'
@@ -79,6 +80,18 @@ test('a migration of a backup sets the generation, also when repeated without it
   assert.equal((await to.inspect()).floor, token('1.0'))
   assert.deepEqual(await leasesIn(to), [])
   assert.ok(readFileSync(backup).equals(before))
+})
+
+test('a migration refuses --current for a store after an unfinished resume', async (t) => {
+  const [{ file }, to] = [await filesOf(t), new MemoryStore()]
+  const store = await SqliteStore.open({ path: file, create: false }, QUIET)
+  await fill(store, { '/a': '1.7' }).finally(() => store.close())
+  const request = { path: file, create: false, generation: 1n, silenceMs: 0 }
+  await assert.rejects(resumeFile(request, ignore), /NOT LOCKED OUT/)
+  await assert.rejects(run(file, to, 'current'), /generation 1 has not finished/)
+  assert.deepEqual(await marksIn(to), {})
+  await run(file, to, 2n)
+  assert.equal((await marksIn(to))['/a'], '2.0')
 })
 
 test('a migration refuses a generation that its source has tokens of', async () => {

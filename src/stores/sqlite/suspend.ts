@@ -8,18 +8,17 @@
  */
 import type { Database } from 'better-sqlite3'
 import { formatCommandInfo } from '../../core/store/metadata.ts'
-import { locksOutAll, refuseUsedGeneration } from '../lock-out.ts'
+import { locksOutAll, refuseUsedGeneration, UNFINISHED_TAG } from '../lock-out.ts'
 import { changeFormat, readFormat } from './format.ts'
 import { readKnownTokens } from './generation.ts'
 
-const TAG = 'unfinished: '
-
-const aboutOf = (command: string) => formatCommandInfo(TAG + command, 0)
+const aboutOf = (command: string) => formatCommandInfo(UNFINISHED_TAG + command, 0)
 
 /**
  * Returns false, and changes nothing, if the file already has a marker. Must run in a transaction.
  *
- * @param command with its arguments, so that only a repetition has the same text
+ * @param command with its arguments, so that only a repetition has the same text. The last one is
+ *   the generation, or `current`.
  */
 export function suspend(db: Database, command: string): boolean {
   if (readFormat(db).copy !== undefined) return false
@@ -31,7 +30,9 @@ export function suspend(db: Database, command: string): boolean {
 /** Makes a suspended store, or a copy, a store again. Must run in a transaction. */
 export function removeCopyMarker(db: Database): void {
   changeFormat(db, { copy: undefined })
-  db.prepare('DELETE FROM earlier_runs WHERE instr(about, ?) > 0').run(`"address":"${TAG}`)
+  db.prepare('DELETE FROM earlier_runs WHERE instr(about, ?) > 0').run(
+    `"address":"${UNFINISHED_TAG}`,
+  )
 }
 
 /** Whether the suspended file had its marker before the first attempt of `command`. */

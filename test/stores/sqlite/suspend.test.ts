@@ -121,5 +121,28 @@ test('a restore of a missing or damaged file leaves a store usable, and a suspen
   await assert.rejects(resume(path), /NOT LOCKED OUT/)
   await assert.rejects(restore(backup, path, 1n, 0, ignore), /is damaged/)
   assertRefused(path)
-  await assert.rejects(restore(storeWith(), path, 'current', 0, ignore), /not current/)
+  await assert.rejects(restore(storeWith(), path, 'current', 0, ignore), /has not finished/)
+})
+
+for (const name of ['store resume', 'restore --generation']) {
+  test(`restore --current does not reopen a store after an unfinished ${name}`, async () => {
+    const [path, backup] = [storeWith('/a 1'), storeWith('/a 1')]
+    change(path, (db) => db.exec('UPDATE marks SET generation = 1'))
+    await assert.rejects(async () => COMMANDS[name]?.(path, backup), /NOT LOCKED OUT/)
+    await assert.rejects(restore(path, path, 'current', 0, ignore), /generation 1 has not finished/)
+    assertRefused(path)
+    await restore(path, path, 2n, 0, ignore)
+    assertUsable(path)
+  })
+}
+
+test('after an unfinished restore --current, a proxy advises to repeat it, and another backup also reopens the store', async () => {
+  const [path, backup] = [storeWith('/a 1'), storeWith('/a 1')]
+  const failure = "BEFORE DELETE ON sealing_key BEGIN SELECT raise(ABORT, 'staged'); END"
+  change(path, (db) => db.exec(`CREATE TRIGGER fail ${failure}`))
+  await assert.rejects(restore(backup, path, 'current', 0, ignore), /staged/)
+  assert.throws(() => openFile(path, false, 'proxy'), /has not finished, repeat it/)
+  change(path, (db) => db.exec('DROP TRIGGER fail'))
+  await restore(storeWith('/a 1'), path, 'current', 0, ignore)
+  assertUsable(path)
 })
