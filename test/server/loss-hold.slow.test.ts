@@ -73,6 +73,21 @@ test('with leases, an outdated copy is refused also after a start on an empty st
   assert.equal((await it.send(WRITE, former.token)).status, 503)
 })
 
+test('with leases, an outdated copy is refused also after starts on two empty stores', async (t) => {
+  const it = await stage(t, { leases: true })
+  const [store, copy] = [`${it.data}/fence.db`, `${await temporaryFolder(t)}/copy.db`]
+  const former = await leased(it.port, { scope: '/jobs/17' })
+  await release(it.port, former.lease)
+  await it.restart(undefined, {}, () => copyFile(store, copy))
+  await leased(it.port, { scope: '/jobs/17' })
+  for (let starts = 0; starts < 2; starts++) {
+    await it.restart(undefined, {}, deleteStore(it))
+    assert.equal((await it.send(WRITE, former.token)).status, 503)
+  }
+  await it.restart(undefined, {}, () => copyFile(copy, store))
+  assert.equal((await it.send(WRITE, former.token)).status, 503)
+})
+
 test('with leases, a start on a wrong store does not bring back a loss that has ended', async (t) => {
   const it = await stage(t, { leases: true })
   const lease = () => leased(it.port, { scope: '/jobs/17' })

@@ -23,13 +23,15 @@ const KEY = z.object({
 })
 
 const SEALING_KEY = KEY.extend({
-  /** It returns with its store or a plain copy, and its tokens then pass again. */
-  earlier: KEY.optional(),
+  /** Newest first. Each returns with its store or a plain copy, and its tokens then pass again. */
+  earlier: z.array(KEY).default([]),
   /** Whether the key was last seen in a shared store. */
   isShared: z.boolean().default(false),
 })
 
 type SealingKey = z.infer<typeof SEALING_KEY>
+
+const KEPT_KEYS = 100
 
 export class KeyChanges {
   readonly #store: Store
@@ -63,10 +65,12 @@ export class KeyChanges {
     const key = await this.#readKey()
     if (key === undefined) return
     const digest = createHash('sha256').update(key).digest('base64url').slice(0, 12)
-    const before: SealingKey = saved ?? { digest, since: 0, changedAt: 0, isShared }
-    const { earlier: beforeThat, isShared: wasShared, ...earlier } = before
-    if (before.digest === digest) this.#key = { ...before, isShared }
-    else if (beforeThat?.digest === digest) this.#key = { ...beforeThat, earlier, isShared }
+    const before: SealingKey = saved ?? { digest, since: 0, changedAt: 0, earlier: [], isShared }
+    const { earlier: older, isShared: wasShared, ...last } = before
+    const seen = [last, ...older]
+    const known = seen.find((one) => one.digest === digest)
+    const earlier = seen.filter((one) => one !== known).slice(0, KEPT_KEYS)
+    if (known !== undefined) this.#key = { ...known, earlier, isShared }
     else if (isShared && wasShared) return
     else {
       const isRestored = (await this.#store.list('', undefined, 1)).length > 0
