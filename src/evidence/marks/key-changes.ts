@@ -74,6 +74,8 @@ export class KeyChanges {
     else if (isShared && wasShared) return
     else {
       const isRestored = (await this.#store.list('', undefined, 1)).length > 0
+      // A migration may still fill it.
+      if (isShared && !isRestored) return
       const since = isRestored ? startedAt : before.since
       this.#key = { digest, since, changedAt: startedAt, earlier, isShared }
     }

@@ -24,7 +24,7 @@ describe(
   async () => {
     const postgres = await startPostgres({ after })
 
-    for (const order of ['ran_between', 'at_once', 'replica_waits']) {
+    for (const order of ['ran_between', 'at_once', 'replica_waits', 'replica_checks']) {
       test(`a migration after a restore causes no report of lost marks, and hides no later loss: ${order}`, async (t) => {
         const site = await siteOf(t)
         const [file, backup] = [join(site.folder, 'fence.db'), join(site.folder, 'backup.db')]
@@ -41,7 +41,12 @@ describe(
 
         const store = { type: 'postgres', url: postgres.url, schema: order, create: false } as const
         const start = () => site.start({ leases: {}, store })
-        let replica = order === 'replica_waits' ? await start() : undefined
+        let replica = order.startsWith('replica') ? await start() : undefined
+        if (order === 'replica_checks') {
+          await postgres.sql(`SELECT ${order}.sealing_key(sha256('the key of another replica'))`)
+          await until(async () => (await site.run(['status'])).code !== 0)
+          await site.run(['status'])
+        }
         const config = join(site.folder, 'config.json')
         const settings = JSON.parse(readFileSync(config, 'utf8')) as object
         writeFileSync(config, JSON.stringify({ ...settings, store }))
