@@ -44,6 +44,13 @@ describe('etcd, with an endpoint of another cluster', { skip: NO_ETCD }, () => {
     assert.deepEqual(await store.sealingKey(randomBytes(KEY_BYTES)), key)
   })
 
+  test('a question about an earlier session leaves the reads their proof', async (t) => {
+    const { store } = await startSplit(t)
+    const earlier = await new Replica(store).ask({ number: 7n, acknowledged: 7n })
+    assert.equal(earlier.refused, 'lost')
+    await assert.rejects(store.lease(SCOPE), OTHER_CLUSTER)
+  })
+
   test('a lease of the other cluster verifies no bare token', async (t) => {
     const { store, other } = await startSplit(t)
     const stranger = new Replica(other)
