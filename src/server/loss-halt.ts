@@ -14,6 +14,7 @@ import { showLine } from '../base/command.ts'
 import type { Config } from '../config/config.ts'
 import { NO_CHANGES, toCommit } from '../core/fence/replica/batch.ts'
 import { MARKS_MISSING } from '../core/fence/replica/halt.ts'
+import { isMarker } from '../core/store/metadata.ts'
 import { ignoreStoreError, KEY_BYTES, type Commit, type SharedStore } from '../core/store/store.ts'
 import { HistoryError, type History } from '../evidence/history/history.ts'
 import { SavedState, stateNameOf } from '../evidence/marks/saved-state.ts'
@@ -125,14 +126,18 @@ export class LossHalt {
 async function hasLost(store: SharedStore, saved: SavedCommit): Promise<boolean> {
   const { key, session, at } = saved
   const number = BigInt(saved.number)
-  const { sealingKey, sessions } = await store.inspect()
+  const { sealingKey, sessions, isHalted } = await store.inspect()
   if (sealingKey === undefined || digestOf(sealingKey) !== key) return false
+  // A halt could undo a resume that is about to end. A migration copies the key, but no sessions.
+  if (isHalted || sessions.some(isMarker)) return false
   const listed = sessions.find((one) => one.session === session)
-  if (listed !== undefined) return listed.number < number
-  // Only a commit tells an evicted session from an unknown one. The store refuses it in both cases.
+  if (listed !== undefined && listed.number >= number) return false
+  // The read may come from an outdated standby, and does not tell an evicted session from an
+  // unknown one. So a commit decides. No store applies it, because it repeats its number.
   const again = { session, number, acknowledged: number, evicts: [], ...toCommit(NO_CHANGES) }
   const { refused } = await store.commit(again)
-  return refused === 'lost-and-evicted' || (refused === 'lost' && Date.now() - at < REMEMBERED_MS)
+  const mayBeForgotten = listed === undefined && Date.now() - at >= REMEMBERED_MS
+  return refused === 'lost-and-evicted' || (refused === 'lost' && !mayBeForgotten)
 }
 
 function digestOf(key: Buffer): string {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { test, type TestContext } from 'node:test'
+import { MARKER_SILENCE_MS, markerFor } from '../../src/core/store/migration-marker.ts'
 import { StoreError, type SharedStore } from '../../src/core/store/store.ts'
 import { parseToken, type Token } from '../../src/model/token.ts'
 import { CommandSession } from '../../src/stores/command-session.ts'
@@ -131,6 +132,58 @@ test('a reset on another machine halts no store', async (t) => {
     await commitElsewhere(live, 3)
   })
   await assertSpared(live)
+})
+
+test('a read from an outdated standby halts no store', async (t) => {
+  const { live, backup, restartOn, assertSpared } = await afterBackup(t)
+  const outdated: Partial<SharedStore> = {
+    inspect: () => backup.inspect(),
+    read: (scope) => backup.read(scope),
+  }
+  await restartOn(withCalls(live, outdated))
+  await assertSpared(live)
+})
+
+test('a resume that ends during the check is not undone', async (t) => {
+  const { backup, restartOn, assertSpared } = await afterBackup(t, true)
+  await backup.halt()
+  const before = backup.copy()
+  await backup.resume(1n, (await backup.inspect()).sessions)
+  // Only the commits and the halt come after the resume.
+  const later: Partial<SharedStore> = {
+    commit: (commit) => backup.commit(commit),
+    halt: () => backup.halt(),
+  }
+  await restartOn(withCalls(before, later))
+  await assertSpared(backup)
+})
+
+/** The replica has recorded a loss on a new store. `target` has its key, but not its session. */
+async function beforeSecondMigration(t: TestContext) {
+  const stopped = await afterBackup(t)
+  const empty = new MemoryStore()
+  await stopped.restartOn(empty)
+  await stopped.assertSpared(empty)
+  const key = await stopped.live.sealingKey(randomBytes(32))
+  const target = new MemoryStore()
+  await target.sealingKey(key)
+  return { ...stopped, target }
+}
+
+test('a recorded loss halts no store that a migration has given a new generation', async (t) => {
+  const { it, target, restartOn } = await beforeSecondMigration(t)
+  await target.importGeneration(1n)
+  await restartOn(target)
+  assert.equal((await it.send(WRITE, '1.1')).status, 200)
+  assert.equal(await isHalted(target), false)
+})
+
+test('a recorded loss halts no store during a migration', async (t) => {
+  const { live, target, restartOn, assertSpared } = await beforeSecondMigration(t)
+  const marker = await markerFor(live, randomBytes(32))
+  await new CommandSession(target, 'store migrate', MARKER_SILENCE_MS, marker).begin()
+  await restartOn(target)
+  await assertSpared(target)
 })
 
 test('a store that has forgotten a session after a month is not halted', async (t) => {

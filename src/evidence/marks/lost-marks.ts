@@ -32,7 +32,7 @@ export interface LostMarksDependencies {
   readonly recorder: Pick<Recorder, 'lostMarks'>
   readonly conditions: Conditions
   readonly config: () => Config
-  /** Called in each check while there is a loss, or a possible one. Neither ends while it rejects. */
+  /** Called while the store shows a loss, or a possible one. Neither ends while it rejects. */
   readonly onLoss: () => Promise<void> | undefined
 }
 
@@ -77,6 +77,8 @@ export class LostMarksCheck {
   readonly #resets: PossibleResets
   readonly #startedAt = Date.now()
   #isCompared = false
+  /** Whether this run's last check has found a loss, or a possible one. */
+  #showsLoss = false
   /** The scopes that a known loss affects, according to the history entries from `since` on. */
   #lost: { readonly since: number; readonly recheck: Recheck } | undefined
 
@@ -102,7 +104,7 @@ export class LostMarksCheck {
    * that are protected.
    */
   async check(): Promise<void> {
-    const { config, recorder } = this.#dependencies
+    const { config, recorder, onLoss } = this.#dependencies
     // A replica that has waited for a migration finds the key only after the comparison.
     if (config().leases !== undefined && (!this.#isCompared || recorder.lostMarks !== undefined))
       await this.#keyChanges.check(this.#startedAt)
@@ -114,7 +116,12 @@ export class LostMarksCheck {
         (await this.#compare({ ...page, events: OF_MARKS })) &&
         (await this.#compare({ ...page, events: OF_CHANGES }))
     }
+    // If the last call has failed, other replicas may have hidden the loss since.
+    if (this.#showsLoss) await onLoss()
     await this.#recheck()
+    // Before the recheck, the loss may be one that an earlier run has recorded on another store.
+    this.#showsLoss = recorder.lostMarks !== undefined || this.possibleLosses.length > 0
+    if (this.#showsLoss) await onLoss()
   }
 
   /**
@@ -171,8 +178,7 @@ export class LostMarksCheck {
   }
 
   async #recheck(): Promise<void> {
-    const { store, recorder, config, onLoss } = this.#dependencies
-    if (recorder.lostMarks !== undefined || this.possibleLosses.length > 0) await onLoss()
+    const { store, recorder, config } = this.#dependencies
     await this.#resets.recheck(store, config().history.keepMs)
     const known = recorder.lostMarks
     if (known === undefined) return
