@@ -3,12 +3,13 @@
  * still gets it. One that closes has its requests aborted, which is reported, because it
  * may take them for done. They cannot be forwarded instead: the guards cannot tell whose socket a
  * closed one was, and a client that has given up may already have sent a newer write.
+ *
+ * Neither can they fail the run. The client may be another user's, or may have tried again.
  */
 import type http from 'node:http'
 import type { Socket } from 'node:net'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isReadOnly } from '../../model/methods.ts'
-import { EXIT, RunError } from './exit.ts'
 import type { Forwarder } from './forwarder.ts'
 import { findPeer, hasClosed } from './proc.ts'
 import { describeRequest } from './refusals.ts'
@@ -19,11 +20,7 @@ const QUIET_TURNS = 3
 /** A process that the command has left may keep connecting. */
 const MAX_TURNS = 100
 
-const LOST = 'the command has succeeded, but one of its writes was lost'
-
 export class EarlyCloses {
-  /** Set once a write was lost of which the command may know nothing. */
-  failure: RunError | undefined
   readonly #forwarder: Forwarder
   readonly #say: (message: string) => void
   /** The unfinished responses of each open connection. */
@@ -80,14 +77,11 @@ export class EarlyCloses {
     const isWrite = !['GET', 'HEAD', 'OPTIONS'].includes(method) && !isReadOnly(method)
     const isSent = this.#forwarder.hasSent(req)
     if (isSent && !isWrite) return
-    // A client that waits for the proxy or the API may give up on purpose, and try again.
-    const isLost = isWrite && !isSent && this.#forwarder.outage === undefined
-    if (isLost) this.failure ??= new RunError(EXIT.unreachable, LOST)
     const what = isSent ? 'may not have been applied' : 'was not forwarded'
-    if (!this.#said.has(what + String(isLost)))
+    if (!this.#said.has(what + String(isWrite)))
       this.#say(
         `${describeRequest(req)} ${what}, because its client closed the connection first. Let the client wait for the response.`,
       )
-    this.#said.add(what + String(isLost))
+    this.#said.add(what + String(isWrite))
   }
 }

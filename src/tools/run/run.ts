@@ -188,7 +188,7 @@ async function supervise(
     const hasExited = !(first instanceof RunError)
     if (hasExited) await earlyCloses.finish()
     const leftovers = hasExited ? child.processes.describe() : []
-    const result = hasExited ? resultOf(first, ownership, forwarder, earlyCloses) : first
+    const result = hasExited ? resultOf(first, ownership, forwarder) : first
     forwarder.stop()
     // Signal the processes before printing, because printing blocks if the pipe is full.
     const ended = child.processes.end(settings.graceMs)
@@ -211,12 +211,10 @@ function resultOf(
   status: ExitStatus,
   ownership: Ownership,
   { outage }: Forwarder,
-  { failure }: EarlyCloses,
 ): ExitStatus | RunError {
   // After a pause, the command's exit can be noticed before the lease's timer runs.
   if (ownership.signal.aborted) return lossOf(ownership)
-  if (status === 'SIGINT') return status
-  return outage ?? (status === 0 ? failure : undefined) ?? status
+  return status === 'SIGINT' ? status : (outage ?? status)
 }
 
 const NO_REQUESTS =

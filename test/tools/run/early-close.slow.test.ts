@@ -35,14 +35,40 @@ describe('a client of run', { skip: process.platform !== 'linux', concurrency: 2
     ['and goes on', [], `; curl -fsd other {url}${SCOPE}`],
     ['with --listen', ['--listen', '127.0.0.1:0'], ''],
   ] as const) {
-    test(`that closes before its write is forwarded, ${name}, fails the run`, async (t) => {
+    test(`that closes before its write is forwarded, ${name}, is reported`, async (t) => {
       const { url, upstream } = await startFence(t)
       const run = startRun(t, url, flags, sendAndClose(PUT) + rest)
-      await run.exits(69)
+      await run.exits(0)
       assert.match(run.stderr, /PUT \/jobs\/17 was not forwarded.*wait for the response/)
       assert.ok(upstream.seen.every(({ body }) => body !== 'body'))
     })
   }
+
+  test('that is not of the command cannot fail the run', async (t) => {
+    const { url } = await startFence(t)
+    const { run, local } = await startIdleRun(t, url, ['--listen', '127.0.0.1:0'])
+    run.child.kill('SIGSTOP')
+    const socket = net.connect(Number(local.port), local.hostname)
+    socket.write(PUT, () => socket.destroy())
+    await once(socket, 'close')
+    run.child.kill('SIGCONT')
+    await until(() => /PUT \/jobs\/17 was not forwarded/.test(run.stderr))
+    run.child.stdin.end()
+    await run.exits(0)
+  })
+
+  test('that times out and then succeeds keeps the exit code', async (t) => {
+    const { url, upstream } = await startFence(t)
+    const script = `kill -STOP $PPID
+      curl -fs -m 0.3 -d first {url}${SCOPE}
+      kill -CONT $PPID
+      curl -fsd second {url}${SCOPE}`
+    await startRun(t, url, [], script).exits(0)
+    assert.deepEqual(
+      upstream.seen.map(({ body }) => body),
+      ['second'],
+    )
+  })
 
   test('that only checks the port, or leaves a read, keeps the exit code', async (t) => {
     const { url } = await startFence(t)
