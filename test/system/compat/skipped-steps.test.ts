@@ -139,6 +139,69 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
     })
   }
 
+  describe('beside a replica of 1.0.4', { skip: NO_ETCD }, () => {
+    const withModes = (jobs: string, other: string) => [
+      { path: JOBS, mode: jobs },
+      { path: '/other/{id}', mode: other },
+    ]
+    async function startBeside(
+      t: TestContext,
+      oldRoutes: object[],
+      routes: object[],
+      settle = '1s',
+    ) {
+      const [api, { endpoints }] = [await startLateApi(t), await startEtcd(t)]
+      const store = { type: 'etcd' as const, endpoints, prefix: '/fence/' }
+      const upstream = { responseTimeout: '2s' }
+      const settings = { store, upstream, fence: { settle } }
+      const old = await startProgram(t, api.url, {
+        settings: { ...settings, routes: oldRoutes },
+        cli,
+      })
+      await until(() => isReady(old))
+      const start = () => startProgram(t, api.url, { settings: { ...settings, routes } })
+      return Object.assign(await start(), { old, startAnother: start })
+    }
+
+    for (const other of ['enforce', 'observe']) {
+      test(`that observes, refuses the first write if another route is set to ${other}`, async (t) => {
+        const trial = withModes('observe', 'observe')
+        const { port } = await startBeside(t, trial, withModes('enforce', other))
+        assert.equal((await write(port, 43)).status, 503)
+      })
+    }
+
+    test('that observes, answers a write in time', { timeout: 20_000 }, async (t) => {
+      const trial = withModes('observe', 'observe')
+      const proxy = await startBeside(t, trial, withModes('enforce', 'enforce'))
+      await until(() => proxy.events('routes_waiting').length > 0)
+      assert.match(String(problem(await write(proxy.port, 43))['detail']), /1\.0\.4/)
+    })
+
+    test('that observes, passes the wait on if it stops first', async (t) => {
+      const trial = withModes('observe', 'observe')
+      const proxy = await startBeside(t, trial, withModes('enforce', 'enforce'), '60s')
+      await until(() => proxy.events('routes_waiting').length > 0)
+      await stop(proxy)
+      await stop(proxy.old)
+      const { port } = await proxy.startAnother()
+      assert.match(String(problem(await write(port, 43))['detail']), /have not settled/)
+    })
+
+    for (const [before, now] of [
+      ['enforce', 'enforce'],
+      ['enforce', 'observe'],
+      ['enforce', 'pass'],
+      ['observe', 'observe'],
+    ] as const) {
+      test(`that enforces, waits for nothing if another route goes from ${before} to ${now}`, async (t) => {
+        const proxy = await startBeside(t, withModes('enforce', before), withModes('enforce', now))
+        assert.equal((await write(proxy.port, 43)).status, 200)
+        assert.deepEqual(proxy.events('routes_waiting'), [])
+      })
+    }
+  })
+
   test('for scopes_renamed raises the new scopes', async (t) => {
     const it = await prepare(t)
     const renamed = { routes: [{ path: JOBS, scope: 'job-{job}' }] }
