@@ -16,6 +16,8 @@ export interface UnrecordedDependencies {
   readonly replica: Replica
   /** Holds the enforcing routes until the unfenced writes of an earlier run have settled. */
   readonly awaitUnfencedWrites: () => void
+  /** Holds nothing now, but makes a route that begins to enforce wait for those writes. */
+  readonly adoptUnfencedWrites: () => void
 }
 
 interface Earlier {
@@ -86,7 +88,9 @@ export class UnrecordedWrites {
     const [own, saved] = await Promise.all([this.#saved.load(), this.#saved.load(this.#suffix)])
     if (saved === undefined) return { saved, isOwed: false }
     const isForeign = own === undefined || saved.routes === undefined
-    const { config } = this.#dependencies.settings()
+    const { config, announced } = this.#dependencies.settings()
+    if (isForeign && saved.observing.length > 0 && announced.unfenced !== undefined)
+      this.#dependencies.adoptUnfencedWrites()
     return { saved, isOwed: isNoted(saved) || (isForeign && inheritsTrial(saved, config)) }
   }
 }

@@ -105,6 +105,23 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
     })
   }
 
+  test('and ends the trial of one route just afterwards makes only its new owner wait', async (t) => {
+    const it = await prepare(t)
+    const withMode = (mode: string) => ({
+      upstream: { responseTimeout: '10s' },
+      routes: [{ path: JOBS, mode }, { path: '/other/{id}' }],
+    })
+    const old = await it.startOld({ settings: withMode('observe') })
+    await historyWritten(old)
+    assert.equal((await write(old.port, 42, LATE.queuedLong)).status, 202)
+    await stop(old)
+    const proxy = await it.start({ settings: withMode('observe') })
+    assert.equal((await write(proxy.port, 1, { path: '/other/1' })).status, 200)
+    assert.deepEqual(it.api.applied, ['/other/1'])
+    await proxy.reload(withMode('enforce'))
+    await assertLandsLast(it.api, proxy)
+  })
+
   for (const [how, leases] of Object.entries({ had: {}, lacked: undefined })) {
     test(`and enforces with leases at once after a trial that ${how} them makes the holder wait`, async (t) => {
       const it = await prepare(t)
