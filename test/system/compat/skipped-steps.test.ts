@@ -14,6 +14,9 @@ import { lackingHistory, releasedCli } from '../../support/releases.ts'
 import { NO_ETCD, startEtcd } from '../../support/stores/etcd/server.ts'
 import { isReady } from '../replicas/fleet.ts'
 
+type Mode = 'enforce' | 'observe' | 'pass'
+type Routes = { path: string; mode: Mode }[]
+
 const JOBS = '/jobs/{job}/**'
 
 /** Settings that only the last release may accept. */
@@ -107,7 +110,7 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
 
   test('and ends the trial of one route just afterwards makes only its new owner wait', async (t) => {
     const it = await prepare(t)
-    const withMode = (mode: string) => ({
+    const withMode = (mode: Mode) => ({
       upstream: { responseTimeout: '10s' },
       routes: [{ path: JOBS, mode }, { path: '/other/{id}' }],
     })
@@ -157,16 +160,11 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
   }
 
   describe('beside a replica of 1.0.4', { skip: NO_ETCD }, () => {
-    const withModes = (jobs: string, other: string) => [
+    const withModes = (jobs: Mode, other: Mode) => [
       { path: JOBS, mode: jobs },
       { path: '/other/{id}', mode: other },
     ]
-    async function startBeside(
-      t: TestContext,
-      oldRoutes: object[],
-      routes: object[],
-      settle = '1s',
-    ) {
+    async function startBeside(t: TestContext, oldRoutes: Routes, routes: Routes, settle = '1s') {
       const [api, { endpoints }] = [await startLateApi(t), await startEtcd(t)]
       const store = { type: 'etcd' as const, endpoints, prefix: '/fence/' }
       const upstream = { responseTimeout: '2s' }
@@ -180,7 +178,7 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
       return Object.assign(await start(), { old, startAnother: start })
     }
 
-    for (const other of ['enforce', 'observe']) {
+    for (const other of ['enforce', 'observe'] as const) {
       test(`that observes, refuses the first write if another route is set to ${other}`, async (t) => {
         const trial = withModes('observe', 'observe')
         const { port } = await startBeside(t, trial, withModes('enforce', other))
