@@ -13,7 +13,7 @@ import type { Snapshot } from './settings.ts'
 
 export interface UnrecordedDependencies {
   readonly settings: () => Snapshot
-  readonly replica: Replica
+  readonly replica: Pick<Replica, 'isValid' | 'announce'>
   /** Holds the enforcing routes until the unfenced writes of an earlier run have settled. */
   readonly awaitUnfencedWrites: () => void
   /** Holds nothing now, but makes a route that begins to enforce wait for those writes. */
@@ -32,6 +32,7 @@ export class UnrecordedWrites {
   readonly #suffix: string
   /** What `note` has saved, and the routes without that note. */
   #own: { readonly noted: SavedRoutes; readonly plain: SavedRoutes } | undefined
+  #isWithdrawn = false
 
   /** `suffix` also finds the routes that were saved under another name. */
   constructor(
@@ -54,7 +55,7 @@ export class UnrecordedWrites {
     if (!isNeeded()) return
     try {
       const { saved, isOwed } = await this.#read()
-      if (!isNeeded() || isNoted(saved)) return
+      if (!isNeeded() || this.#isWithdrawn || isNoted(saved)) return
       const plain = saved ?? nextSavedRoutes(undefined, settings(), 0)
       const noted = { ...plain, observing: [...plain.observing, NO_ROUTE] }
       if (!isOwed) this.#own = { noted, plain }
@@ -67,6 +68,8 @@ export class UnrecordedWrites {
 
   /** Takes this run's note back. Call it at a stop after which no write can take effect. */
   async withdraw(): Promise<void> {
+    // A slow history may not have been read yet.
+    this.#isWithdrawn = true
     const own = this.#own
     if (own !== undefined && (await this.#saved.load()) === own.noted) this.#saved.save(own.plain)
   }
