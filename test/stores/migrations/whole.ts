@@ -67,6 +67,8 @@ export async function assertOpensWhole(site: Site, fixture: string): Promise<voi
   assert.deepEqual((await getJson<ScopeView>(proxy, `/scopes${ONCE.path}`)).raisedBy, raisedBy)
   // A crashed run with other scope names or another token source blocks all writes until it has settled.
   await until(async () => (await proxy.scopes()).settlingMs === 0)
+  // One more commit then evicts that run.
+  await until(async () => (await resultOf(proxy, 5, ONCE.path)) === 'unissued')
   if (held !== undefined)
     await assertLeaseGoesOn(proxy, held, held.token.includes('~') && !fixture.endsWith('-merged'))
   if (pruned !== undefined) {
