@@ -257,7 +257,7 @@ test('failed writes add up across routes', async (t) => {
   await it.expect('action writes_failing')
 })
 
-test('a deleted store is a warning at the start, and a finding while the history has its marks', async (t) => {
+test('a deleted store is a warning at the start, and a finding that outlasts the history', async (t) => {
   const it = await stage(t)
   const warnings = () => it.log.filter(({ event }) => event === 'store_warning').length
   await it.send('PUT /jobs/17/state', 42)
@@ -272,7 +272,7 @@ test('a deleted store is a warning at the start, and a finding while the history
   assert.equal((await it.overview()).findings[0]?.kind, 'marks_lost')
   it.pass(25 * HOUR)
   await it.restart()
-  await expectConditions(it)
+  await expectConditions(it, 'action marks_lost')
   assert.equal(warnings(), 1)
   it.assertOutput('lost-marks')
 })
