@@ -7,7 +7,7 @@
  * a store that has the sealing key of that time and lacks that commit. A running replica would have
  * halted that store too (`core/fence/replica/halt.ts`).
  */
-import { createHash, randomBytes } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
 import * as z from 'zod'
 import type { Clock } from '../base/clock.ts'
 import { showLine } from '../base/command.ts'
@@ -17,6 +17,7 @@ import { MARKS_MISSING } from '../core/fence/replica/halt.ts'
 import { isMarker } from '../core/store/metadata.ts'
 import { ignoreStoreError, KEY_BYTES, type Commit, type SharedStore } from '../core/store/store.ts'
 import { HistoryError, type History } from '../evidence/history/history.ts'
+import { digestOf } from '../evidence/marks/key-changes.ts'
 import { SavedState, stateNameOf } from '../evidence/marks/saved-state.ts'
 import { refusesAfterLoss } from './loss-hold.ts'
 
@@ -138,8 +139,4 @@ async function hasLost(store: SharedStore, saved: SavedCommit): Promise<boolean>
   const { refused } = await store.commit(again)
   const mayBeForgotten = listed === undefined && Date.now() - at >= REMEMBERED_MS
   return refused === 'lost-and-evicted' || (refused === 'lost' && !mayBeForgotten)
-}
-
-function digestOf(key: Buffer): string {
-  return createHash('sha256').update(key).digest('base64url').slice(0, 12)
 }

@@ -64,7 +64,7 @@ export class KeyChanges {
     if (isShared && saved === undefined) return
     const key = await this.#readKey()
     if (key === undefined) return
-    const digest = createHash('sha256').update(key).digest('base64url').slice(0, 12)
+    const digest = digestOf(key)
     const before: SealingKey = saved ?? { digest, since: 0, changedAt: 0, earlier: [], isShared }
     const { earlier: older, isShared: wasShared, ...last } = before
     const seen = [last, ...older]
@@ -92,4 +92,9 @@ export class KeyChanges {
   stop(): void {
     this.#saved.keep()
   }
+}
+
+/** Identifies a sealing key in the history, which must not hold the key itself. */
+export function digestOf(key: Buffer): string {
+  return createHash('sha256').update(key).digest('base64url').slice(0, 12)
 }
