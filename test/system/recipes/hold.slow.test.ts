@@ -131,6 +131,37 @@ for (const shell of ['/bin/sh', '/bin/bash']) {
       await ends(script)
     })
 
+    /** Runs `hold` with a `setsid` that runs `forGuard` in place of the guard. */
+    async function holdWithoutGuard(t: TestContext, forGuard: string) {
+      const folder = await temporaryFolder(t)
+      const programs = {
+        work: 'echo working',
+        setsid: `[ "$1" = sh ] || exec /usr/bin/setsid "$@"; ${forGuard}`,
+      }
+      for (const [name, text] of Object.entries(programs))
+        await writeFile(path.join(folder, name), `#!/bin/sh\n${text}`, { mode: 0o755 })
+      const text = `${recipeFile('locks/hold.sh')}
+        renew() { echo renewed >&2; echo held; }
+        release() { echo released >&2; }
+        hold 1`
+      return startScript(t, [shell, '-c', text], folder)
+    }
+
+    test('starts no job that a kill -9 of its group would leave without a guard', async (t) => {
+      const script = await holdWithoutGuard(t, 'sleep 100')
+      await until(() => script.output !== '')
+      script.signal('SIGKILL')
+      await ends(script)
+      assert.match(script.output, /^(renewed\n)+$/)
+    })
+
+    test('releases the lock, and names the cause, if the guard cannot start', async (t) => {
+      const script = await holdWithoutGuard(t, 'echo "setsid fails" >&2')
+      assert.equal(await ends(script), 1)
+      assert.match(script.output, /^setsid fails\n.*job was not started.*released\n$/s)
+      assert.doesNotMatch(script.output, /working/)
+    })
+
     test('lets the job read the terminal, and ends it at Ctrl-C', async (t) => {
       const folder = await temporaryFolder(t)
       const work = '#!/bin/sh\necho ready; while read -r line; do echo "got $line"; done | cat'
