@@ -20,12 +20,12 @@ hold() {
   set +e
   lost=
   trap 'lost=76' USR1
+  # Ctrl-Z would pause the renewals, but not the job.
+  trap '' TSTP
   # Without the redirections, the job would read /dev/null.
   { start_work "$1" <&9 9<&- & } 9<&0
   job=$!
   trap 'signal_work TERM' HUP INT QUIT TERM
-  # Ctrl-Z would pause the renewals, but not the job.
-  trap '' TSTP
   keep_lock &
   keeper=$!
   guard_work >/dev/null &
@@ -42,9 +42,11 @@ hold() {
 # The job gets a process group, so that signals reach its children. It also gets a session, because a background group
 # of this session would be stopped if it read the terminal. It leaves the script's group only after its guard has.
 start_work() {
-  deadline=$(($(clock) + TTL * 100))
-  until is_guarded; do
-    [ "$(clock)" -lt "$deadline" ] || { echo 'the job was not started, because its guard does not run' >&2; exit 1; }
+  is_guarded=false
+  trap 'is_guarded=true' URG
+  guard_deadline=$(($(clock) + TTL * 100))
+  until "$is_guarded"; do
+    [ "$(clock)" -lt "$guard_deadline" ] || { echo 'the job was not started, because its guard does not run' >&2; exit 1; }
     pause 0.01
   done
   exec setsid work "$1"
@@ -86,13 +88,14 @@ clock() {
 renewed=$(clock)
 
 # A `kill -9` of the script's whole group ends the renewals, but does not reach the job. So this process kills the job.
+# First it sends SIGURG, which programs ignore by default, until the job has ended or has its own group.
 guard_work() {
   trap '' HUP TERM
-  exec setsid sh -c 'exec 2>&1; while grep -q ") [^Z] " "/proc/$0/stat"; do sleep 1; done; kill -KILL "-$1"' "$keeper" "$job"
+  exec setsid sh -c 'exec 2>&1
+    while grep -qv -e ") Z " -e ") . [0-9]* $1 " "/proc/$1/stat"; do kill -URG "$1"; sleep 0.01; done
+    while grep -q ") [^Z] " "/proc/$0/stat"; do sleep 1; done
+    kill -KILL "-$1"' "$keeper" "$job"
 }
-
-# Whether a shell that is a child of the script has a session of its own.
-is_guarded() { grep -qs "^\([0-9]*\) (sh) [^Z] $$ \1 \1 " /proc/[0-9]*/stat; }
 
 # Gives the reason in $1, asks the job to stop, and kills it when the clock reaches $2.
 stop_work() {

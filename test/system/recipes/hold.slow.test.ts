@@ -36,6 +36,13 @@ for expected, keys in [("ready", "a\\n"), ("got a", "\\x1ab\\n"), ("got b", "\\x
     while expected not in screen: screen += os.read(terminal, 4096).decode()
     os.write(terminal, keys.encode())`
 
+/** Runs its arguments in a group that SIGTSTP can stop, because its parent is in the same session. */
+const IN_OWN_GROUP = [
+  'python3',
+  '-c',
+  'import os, subprocess, sys; sys.exit(subprocess.call(sys.argv[1:], preexec_fn=os.setpgrp))',
+]
+
 describe('a lock recipe', { concurrency: true, timeout: 300_000 }, () => {
   for (const service of SERVICES) {
     const { recipe } = service
@@ -131,12 +138,12 @@ for (const shell of ['/bin/sh', '/bin/bash']) {
       await ends(script)
     })
 
-    /** Runs `hold` with a `setsid` that runs `forGuard` in place of the guard. */
-    async function holdWithoutGuard(t: TestContext, forGuard: string) {
+    /** Runs `hold` with a `setsid` that first runs `forGuard` if it is to start the guard. */
+    async function holdWithSetsid(t: TestContext, forGuard: string, launcher: string[] = []) {
       const folder = await temporaryFolder(t)
       const programs = {
         work: 'echo working',
-        setsid: `[ "$1" = sh ] || exec /usr/bin/setsid "$@"; ${forGuard}`,
+        setsid: `[ "$1" != sh ] || { ${forGuard}; }; exec /usr/bin/setsid "$@"`,
       }
       for (const [name, text] of Object.entries(programs))
         await writeFile(path.join(folder, name), `#!/bin/sh\n${text}`, { mode: 0o755 })
@@ -144,19 +151,34 @@ for (const shell of ['/bin/sh', '/bin/bash']) {
         renew() { echo renewed >&2; echo held; }
         release() { echo released >&2; }
         hold 1`
-      return startScript(t, [shell, '-c', text], folder)
+      return startScript(t, [...launcher, shell, '-c', text], folder)
     }
 
     test('starts no job that a kill -9 of its group would leave without a guard', async (t) => {
-      const script = await holdWithoutGuard(t, 'sleep 100')
+      const script = await holdWithSetsid(t, 'sleep 100')
       await until(() => script.output !== '')
       script.signal('SIGKILL')
       await ends(script)
       assert.match(script.output, /^(renewed\n)+$/)
     })
 
+    test('starts the job after a Ctrl-Z that comes before its guard', async (t) => {
+      const script = await holdWithSetsid(t, 'kill -TSTP 0', IN_OWN_GROUP)
+      assert.match(await succeeds(script), /working/)
+    })
+
+    test('runs the job if `hold` is part of a pipeline', async (t) => {
+      const folder = await temporaryFolder(t)
+      await writeFile(path.join(folder, 'work'), '#!/bin/sh\necho working', { mode: 0o755 })
+      const text = `${recipeFile('locks/hold.sh')}
+        renew() { echo held; }
+        release() { :; }
+        hold 1 | cat`
+      assert.equal(await succeeds(startScript(t, [shell, '-c', text], folder)), 'working\n')
+    })
+
     test('releases the lock, and names the cause, if the guard cannot start', async (t) => {
-      const script = await holdWithoutGuard(t, 'echo "setsid fails" >&2')
+      const script = await holdWithSetsid(t, 'echo "setsid fails" >&2; exit 1')
       assert.equal(await ends(script), 1)
       assert.match(script.output, /^setsid fails\n.*job was not started.*released\n$/s)
       assert.doesNotMatch(script.output, /working/)
