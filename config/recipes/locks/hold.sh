@@ -44,9 +44,13 @@ hold() {
 start_work() {
   is_guarded=false
   trap 'is_guarded=true' URG
-  guard_deadline=$(($(clock) + TTL * 100))
+  # It counts pauses, because bash 5.2 can exit with 0 if a trap runs while it parses $(clock).
+  guard_pauses=$((TTL * 100))
   until "$is_guarded"; do
-    [ "$(clock)" -lt "$guard_deadline" ] || { echo 'the job was not started, because its guard does not run' >&2; exit 1; }
+    if [ $((guard_pauses -= 1)) -lt 0 ]; then
+      echo 'the job was not started, because its guard does not run, or SIGURG is ignored' >&2
+      exit 1
+    fi
     pause 0.01
   done
   exec setsid work "$1"
