@@ -9,3 +9,6 @@ export interface Case {
   readonly limits?: Partial<Limits>
   readonly play: (stage: Stage) => Promise<void>
 }
+
+/** The TTL of a lease that outlasts the longest wait of a case. An expired one may be pruned, and its token is then stale. */
+export const LONG_TTL_MS = 180_000

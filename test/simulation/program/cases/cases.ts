@@ -7,7 +7,7 @@ import { drawLimits } from '../settings.ts'
 import type { Simulation } from '../simulation.ts'
 import { reloadAll, setStage } from '../stage.ts'
 import { FAULT } from '../trace.ts'
-import type { Case } from './case.ts'
+import { LONG_TTL_MS, type Case } from './case.ts'
 import { ENFORCING } from './enforcing.ts'
 import { MIGRATION } from './migration.ts'
 import { OVERDUE } from './overdue.ts'
@@ -47,7 +47,7 @@ export async function playCases(
     const { limits, play }: Case = CASES[name]
     trace.note(FAULT, `the next case is ${name}`)
     reloadAll(simulation, {
-      limits: { ...drawLimits(random, fixed.features), maxTtlMs: 90_000, ...limits },
+      limits: { ...drawLimits(random, fixed.features), maxTtlMs: LONG_TTL_MS, ...limits },
       isAdopted: false,
     })
     // No earlier start or crash may excuse a violation.

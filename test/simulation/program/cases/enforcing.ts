@@ -5,7 +5,7 @@ import { release } from '../ownership.ts'
 import { put, sendWrite, withHeaders, type WriteRequest } from '../requests.ts'
 import { becomeOwner, rollOut, sendSurely, type Rollout, type Stage } from '../stage.ts'
 import { toAdopted } from '../worker.ts'
-import type { Case } from './case.ts'
+import { LONG_TTL_MS, type Case } from './case.ts'
 import { sendOverdue, SHORT_LIMITS } from './overdue.ts'
 
 /** The work after a 202 outlasts a restart. */
@@ -48,7 +48,7 @@ const adopted = (own: Ownership): WriteRequest => toAdopted(put(own), own)
 async function enforce(stage: Stage, how: Rollout, observe: () => Promise<void>): Promise<void> {
   const { simulation, own, other } = stage
   await release(simulation, own)
-  const next = await becomeOwner(simulation, own.scope, other, '60s')
+  const next = await becomeOwner(simulation, own.scope, other, `${LONG_TTL_MS}ms`)
   await observe()
   const writes: Promise<void>[] = []
   await rollOut(stage, how, { isAdopted: true }, (slot) => {

@@ -15,7 +15,7 @@ import {
   type Stage,
 } from '../stage.ts'
 import { LARGE_PARTS, largeUpload, times } from '../uploads.ts'
-import type { Case } from './case.ts'
+import { LONG_TTL_MS, type Case } from './case.ts'
 import { sendOverdue, SHORT_LIMITS } from './overdue.ts'
 
 /** The history has stored its entries by then. */
@@ -58,7 +58,7 @@ function current(...owned: Ownership[]): WriteRequest {
 async function rename(stage: Stage, how: Rollout, begin: () => Promise<void>): Promise<void> {
   const { simulation, own, other } = stage
   const currentScope = otherScope(own)
-  const next = await becomeOwner(simulation, currentScope, other, '60s')
+  const next = await becomeOwner(simulation, currentScope, other, `${LONG_TTL_MS}ms`)
   await begin()
   const writes: Promise<void>[] = []
   await rollOut(stage, how, { currentScope }, (slot) => {
