@@ -198,12 +198,14 @@ describe('the rarer messages about an SQLite store', { skip: LONG_ROUND }, () =>
     await it.assertFences('1.43', '2.1')
   })
 
-  test('restore --current undoes a resume that was not needed, and has failed', async (t) => {
+  test('after a failed resume, restore refuses --current, and works with a generation', async (t) => {
     const it = await withMark(t, '7031.1')
     await it.run(RESUME, 1)
-    await it.run(`restore ${it.store} --current`)
+    const refusal = await it.run(`restore ${it.store} --current`, 1)
+    assert.match(refusal, /with --generation N in place of --current/)
+    await it.run(`restore ${it.store} --generation 7032`)
     await it.start()
-    await it.assertFences('42', '7031.1')
+    await it.assertFences('7031.1', '7032.1')
   })
 
   for (const loss of ['empty', 'lone-wal', 'damaged-wal', 'mismatched'] as const) {
