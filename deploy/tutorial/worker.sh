@@ -8,7 +8,7 @@ job=${2:?usage: sh worker.sh NAME URL}/jobs/17
 curl -s --retry 15 --retry-delay 1 --retry-connrefused "$job/state" > /dev/null || true
 
 curl -fsS -o /dev/null -X PUT -d running "$job/state"
-echo "$name is working"
-sleep 5
+# Ctrl-Z can hang dash while it starts a process, so it starts none right after this message.
+(echo "$name is working"; exec sleep 5)
 curl -fsS -o /dev/null -X PUT -d "result of $name" "$job/result"
 echo "$name is done"
