@@ -6,7 +6,8 @@
 #
 # The script exits with the code of `work`. If the lock is lost, it sends SIGTERM to `work`, and SIGKILL 5 seconds
 # later. If it cannot renew the lock, it sends both in the last 3 seconds of the TTL. It then exits with 76. A SIGTERM
-# or Ctrl-C for the script reaches `work` as SIGTERM, and the lock is renewed while `work` cleans up.
+# or Ctrl-C for the script reaches `work` as SIGTERM, and the lock is renewed while `work` cleans up. If the script
+# cannot guard `work`, it does not start it, and exits with 1.
 #
 # `work` must be a program. It runs in a session of its own, which needs Linux and setsid, and the lock is held until
 # its whole process group has ended. Except with etcd, it can read its standard input. It has no /dev/tty for password
