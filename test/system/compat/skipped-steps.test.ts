@@ -36,7 +36,12 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
     return {
       api,
       folder,
-      startOld: (given: Given = {}) => startProgram(t, api.url, { ...here(given), cli }),
+      /** Waits for the history, which a proxy that has been working for a while has opened. */
+      async startOld(given: Given = {}) {
+        const old = await startProgram(t, api.url, { ...here(given), cli })
+        await historyWritten(old)
+        return old
+      },
       start: (given: Given = {}) => startProgram(t, api.url, here(given)),
       run: (given: Given) => runProgram(t, api.url, here(given)),
     }
@@ -99,7 +104,6 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
       const it = await prepare(t)
       const upstream = { responseTimeout: '10s' }
       const old = await it.startOld({ ...given, settings: { upstream, ...given.settings } })
-      await historyWritten(old)
       assert.equal((await write(old.port, 42, LATE.queuedLong)).status, 202)
       await stop(old)
       const proxy = await it.start({ settings: { upstream } })
@@ -115,7 +119,6 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
       routes: [{ path: JOBS, mode }, { path: '/other/{id}' }],
     })
     const old = await it.startOld({ settings: withMode('observe') })
-    await historyWritten(old)
     assert.equal((await write(old.port, 42, LATE.queuedLong)).status, 202)
     await stop(old)
     const proxy = await it.start({ settings: withMode('observe') })
@@ -131,7 +134,6 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
       const upstream = { responseTimeout: '10s' }
       const routes = [{ path: JOBS, mode: 'observe' }]
       const old = await it.startOld({ settings: { upstream, leases, routes } })
-      await historyWritten(old)
       assert.equal((await request(old.port, { method: 'PUT', ...LATE.queuedLong })).status, 202)
       await stop(old)
       const { port } = await it.start({ settings: { upstream, leases: {} } })
@@ -235,6 +237,7 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
     const it = await prepare(t)
     const old = await it.startOld()
     assert.equal((await write(old.port, 42)).status, 200)
+    await historyWritten(old)
     await stop(old)
     const { port } = await it.start({ settings: { routes: [{ path: JOBS, scope: 'job-{job}' }] } })
     assert.equal((await write(port, 41)).status, 409)
@@ -244,6 +247,7 @@ describe('an upgrade that skips a step', { skip: lackingHistory(), concurrency: 
     const it = await prepare(t)
     const old = await it.startOld()
     assert.equal((await write(old.port, 42)).status, 200)
+    await historyWritten(old)
     await stop(old)
     for (const end of ['', '-wal', '-shm']) await rm(`${it.folder}/fence.db${end}`, { force: true })
     await stop(await it.startOld())
