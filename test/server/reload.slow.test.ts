@@ -146,13 +146,13 @@ describe('times count from the reload on', { concurrency: 2 }, () => {
   test('clientTimeout, for heads and for bodies', async (t) => {
     const upstream = await startUpstream(t)
     const { port, reload } = await startProgram(t, upstream.url, {
-      settings: { clientTimeout: '4s' },
+      settings: { clientTimeout: '5m' },
     })
     await reload({ clientTimeout: '300ms' })
     const [late, later] = [await connect(t, port), await connect(t, port)]
     late.send('PUT /jobs/17/state HTTP/1.1\r\n')
     later.send(head(41, 'Content-Length: 10'))
-    await until(() => late.ended && later.ended, 'both were told', 3_000)
+    await until(() => late.ended && later.ended, 'both were told')
     assert.match(late.received, /^HTTP\/1.1 408 /)
     assert.match(later.received, /^HTTP\/1.1 408 /)
   })
