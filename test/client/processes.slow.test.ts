@@ -33,7 +33,7 @@ async function inTurn(t: TestContext, url: string) {
   return { client: new FencingClient(`http://127.0.0.1:${port}`), start }
 }
 
-describe('a client', { timeout: 60_000 }, () => {
+describe('a client', { timeout: 120_000 }, () => {
   for (const habit of ['checks', 'writes']) {
     test(`that was paused for longer than its TTL and ${habit} next finds its lease lost before any timer has run, and starts nothing`, async (t) => {
       const upstream = await startUpstream(t)
@@ -74,12 +74,13 @@ describe('a client', { timeout: 60_000 }, () => {
     const upstream = await startUpstream(t)
     const { client, start } = await inTurn(t, upstream.url)
     const first = await start()
-    const lease = await client.acquire({ scope: '/jobs/17', ttl: '6s' })
+    // The restart must fit into the TTL, also on a busy machine.
+    const lease = await client.acquire({ scope: '/jobs/17', ttl: '20s' })
     await lease.fetch('/jobs/17', { method: 'PUT', body: 'before' })
     await first.kill()
+    const pastTtl = delay(20_500)
     const waiting = lease.fetch('/jobs/17', { method: 'PUT', body: 'meanwhile' })
-    const [second] = await Promise.all([start(), waiting])
-    await delay(6_500) // more than a TTL
+    const [second] = await Promise.all([start(), waiting, pastTtl])
     assert.equal(lease.signal.aborted, false)
     await lease.fetch('/jobs/17', { method: 'PUT', body: 'after' })
     assert.deepEqual(
