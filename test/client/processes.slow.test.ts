@@ -30,7 +30,16 @@ async function inTurn(t: TestContext, url: string) {
   const folder = await temporaryFolder(t)
   const settings = { listen: `127.0.0.1:${port}`, leases: {} }
   const start = () => startProgram(t, url, { folder, settings })
-  return { client: new FencingClient(`http://127.0.0.1:${port}`), start }
+  /** The URLs of the client's requests that got no response. */
+  const failed: string[] = []
+  const client = new FencingClient(`http://127.0.0.1:${port}`, {
+    fetch: (target, init) =>
+      fetch(target, init).catch((error: unknown) => {
+        failed.push(new Request(target).url)
+        throw error
+      }),
+  })
+  return { client, start, failed }
 }
 
 describe('a client', { timeout: 120_000 }, () => {
@@ -72,7 +81,7 @@ describe('a client', { timeout: 120_000 }, () => {
 
   test('whose sidecar is killed and started again keeps its lease', async (t) => {
     const upstream = await startUpstream(t)
-    const { client, start } = await inTurn(t, upstream.url)
+    const { client, start, failed } = await inTurn(t, upstream.url)
     const first = await start()
     // The restart must fit into the TTL, also on a busy machine.
     const lease = await client.acquire({ scope: '/jobs/17', ttl: '20s' })
@@ -80,6 +89,7 @@ describe('a client', { timeout: 120_000 }, () => {
     await first.kill()
     const pastTtl = delay(20_500)
     const waiting = lease.fetch('/jobs/17', { method: 'PUT', body: 'meanwhile' })
+    await until(() => failed.some((url) => url.includes('/leases/')), 'a renewal fails')
     const [second] = await Promise.all([start(), waiting, pastTtl])
     assert.equal(lease.signal.aborted, false)
     await lease.fetch('/jobs/17', { method: 'PUT', body: 'after' })
