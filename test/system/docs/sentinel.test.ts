@@ -102,13 +102,15 @@ test('after the steps for Sentinel, no two owners have one token', { skip }, asy
   // Step 2
   const [next] = replicas
   assert.equal(await next.ask('CONFIG SET replica-priority 100'), 'OK\n')
+  // Asks Sentinel, because the promotion closes the connections of the replica's clients.
   const isPromoted = async () => {
     await sentinel.ask('SENTINEL FAILOVER locks')
-    return (await next.ask('ROLE')).startsWith('master')
+    const address = await sentinel.ask('SENTINEL GET-MASTER-ADDR-BY-NAME locks')
+    return address.includes(`\n${next.port}\n`)
   }
   await until(isPromoted, 'the replica is the primary', LIMIT_MS)
+  assert.match(await next.ask('ROLE'), /^master/)
   await turnFailoverOff(next)
-  await sentinel.says('SENTINEL GET-MASTER-ADDR-BY-NAME locks', `\n${next.port}\n`)
 
   // Step 3
   await appendFile(primary.file, `replicaof 127.0.0.1 ${next.port}\n`)
