@@ -83,6 +83,7 @@ const route = mapping({
   mode: choice('enforce', 'observe', 'pass').default('enforce'),
   settle: duration(0).optional(),
   settleAfter: statuses.optional(),
+  noSettleAfter: statuses.optional(),
   onTakeover: choice('abort', 'finish').optional(),
   buffer: buffer.optional(),
   paths: choice('strict', 'literal').optional(),
@@ -139,8 +140,8 @@ function checkCharacters({ path, allow }: RouteSettings, context: z.RefinementCt
 
 function checkUnfenced(settings: RouteSettings, context: z.RefinementCtx): void {
   if (settings.mode !== 'pass') return
-  const keys = ['declare', 'staleStatus', 'settle', 'settleAfter', 'onTakeover', 'buffer'] as const
-  for (const key of keys) {
+  const waits = ['settle', 'settleAfter', 'noSettleAfter'] as const
+  for (const key of ['declare', 'staleStatus', ...waits, 'onTakeover', 'buffer'] as const) {
     if (settings[key] === undefined) continue
     report(context, [key], 'has no effect with mode: pass, which fences nothing; remove it')
   }

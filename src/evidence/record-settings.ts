@@ -81,7 +81,8 @@ function digestSettings(config: Config, routes: readonly Route[]): string {
     token.header,
     token.max?.toString(),
     leases !== undefined,
-    routes.map((route) => Object.entries({ ...route, ...IGNORED }).sort()),
+    // `noSettleAfter` is ignored too. It is left out, so that stored digests stay valid.
+    routes.map(({ noSettleAfter: _, ...route }) => Object.entries({ ...route, ...IGNORED }).sort()),
   ])
 }
 

@@ -18,6 +18,8 @@ export interface SettleRule {
   readonly isConfigured: boolean
   /** The statuses in `settleAfter`. See `mayStillWork` for those that need not be listed. */
   readonly statuses: readonly number[]
+  /** The statuses in `noSettleAfter`. None of them is in `statuses`. */
+  readonly finalStatuses: readonly number[]
   /** Newer owners wait this long after the exchange has ended. */
   readonly afterEndMs: number
   /**
@@ -34,10 +36,14 @@ export function settleMsAfter(facts: ExchangeFacts, rule: SettleRule, now: numbe
   const overdueMs = Math.max(0, overdueUntil - now)
   const unknownMs = Math.max(overdueMs + rule.afterEndMs, lastSentAt + rule.afterSendMs - now)
   if (!isAnswered(facts)) return unknownMs
-  const ms = msAfterStatus(facts.status, facts, rule, unknownMs)
-  // gRPC reports a server error with a 200, which may itself be in `settleAfter`.
-  if (facts.grpcStatuses?.some(isGrpcServerError) !== true) return ms
-  return Math.max(ms, msAfterStatus(500, facts, rule, unknownMs))
+  if (facts.grpcStatuses?.some(isGrpcServerError) !== true)
+    return msAfterStatus(facts.status, facts, rule, unknownMs)
+  // gRPC reports a server error with a 200, which may itself be in `settleAfter`. `noSettleAfter`
+  // says nothing about the handler behind a gRPC bridge.
+  const grpcRule = { ...rule, finalStatuses: [] }
+  return Math.max(
+    ...[facts.status, 500].map((one) => msAfterStatus(one, facts, grpcRule, unknownMs)),
+  )
 }
 
 /** `unknownMs` is the time for a write whose outcome is unknown. */
@@ -52,7 +58,8 @@ function msAfterStatus(status: number, facts: ExchangeFacts, rule: SettleRule, u
  * 202 announces later work. Gateways and timeout handlers send 408, or a server error of their
  * choice, while the work goes on. A status above 599 counts as a server error (RFC 9110, 15).
  */
-function mayStillWork(status: number, { statuses }: SettleRule): boolean {
+function mayStillWork(status: number, { statuses, finalStatuses }: SettleRule): boolean {
+  if (finalStatuses.includes(status)) return false
   return status === 202 || status === 408 || status >= 500 || statuses.includes(status)
 }
 
@@ -107,6 +114,7 @@ export function combineSettleRules(one: SettleRule, other: SettleRule): SettleRu
   return {
     isConfigured: one.isConfigured && other.isConfigured,
     statuses: [...new Set([...one.statuses, ...other.statuses])],
+    finalStatuses: one.finalStatuses.filter((status) => other.finalStatuses.includes(status)),
     afterEndMs: Math.max(one.afterEndMs, other.afterEndMs),
     afterSendMs: Math.max(one.afterSendMs, other.afterSendMs),
   }

@@ -161,6 +161,7 @@ describe('defaults', () => {
         settleMs: 5_000,
         isSettleConfigured: false,
         settleAfter: [],
+        noSettleAfter: [],
         bufferBytes: 1e9,
         maxWaiting: 1024,
       },
@@ -214,6 +215,7 @@ describe('precedence', () => {
       settleMs: 2_000,
       isSettleConfigured: true,
       settleAfter: [],
+      noSettleAfter: [],
       bufferBytes: 1e9,
       maxWaiting: 5,
     })
@@ -410,6 +412,7 @@ describe('environment variables', () => {
         settleMs: 11,
         isSettleConfigured: true,
         settleAfter: [200, 504],
+        noSettleAfter: [],
         bufferBytes: 1e9,
         maxWaiting: 12,
       },

@@ -38,6 +38,13 @@ test('a short list and a short settle get no warning', async (t) => {
   assert.deepEqual(await warningsOf(t, { fence: { settle: '1s', settleAfter: [201] } }), [])
 })
 
+test('a status in both lists of one place gets a warning', async (t) => {
+  const both = { settleAfter: [202], noSettleAfter: [202, 503] }
+  assert.deepEqual(await warningsOf(t, { routes: [{ path: '/a', ...both }] }), [
+    'routes[0] has 202 in both settleAfter and noSettleAfter, so it settles. Remove it from one list.',
+  ])
+})
+
 test('the warning of --observe says how to enforce', async (t) => {
   const [warning = ''] = await warningsOf(t, {}, { observe: true })
   assert.match(warning, /To enforce, restart without the flag/)

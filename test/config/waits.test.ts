@@ -8,6 +8,7 @@ import { crashSettleMs, settleRuleOf, type WaitSettings } from '../../src/config
 interface Given {
   readonly settle?: number | undefined
   readonly settleAfter?: number[] | undefined
+  readonly noSettleAfter?: number[]
 }
 
 interface Written {
@@ -25,6 +26,7 @@ function settingsOf({ timeoutMs, fence, routes }: Written): WaitSettings {
       settleMs: fence.settle ?? 5_000,
       isSettleConfigured: fence.settle !== undefined,
       settleAfter: fence.settleAfter ?? [],
+      noSettleAfter: fence.noSettleAfter ?? [],
       bufferBytes: 0,
     },
     routes: routes.map((route) => ({ ...route, mode: 'enforce' })),
@@ -92,6 +94,36 @@ test('the lists of fence and of a route add to the default statuses', () => {
   const settles = (status: number) => waitMs(written, { status }, 0) > 0
   const statuses = [200, 201, 202, 204, 404, 408, 500, 504, 599]
   assert.deepEqual(statuses.filter(settles), [200, 201, 202, 408, 500, 504, 599])
+})
+
+const [SETTLES, FINAL] = [{ settleAfter: [503] }, { noSettleAfter: [503] }]
+
+// prettier-ignore
+for (const [name, fence, routes, expected] of [
+  ['noSettleAfter under fence makes a status final',    FINAL,                     [{}],                       0],
+  ['noSettleAfter on a route makes a status final',     {},                        [FINAL],                    0],
+  ['the noSettleAfter of a route adds to that of fence', FINAL,                    [{ noSettleAfter: [202] }], 0],
+  ['noSettleAfter leaves other statuses alone',         { noSettleAfter: [202] },  [{}],                       60_000],
+  ['the noSettleAfter of a route overrides fence',      SETTLES,                   [FINAL],                    0],
+  ['the settleAfter of a route overrides fence',        FINAL,                     [SETTLES],                  60_000],
+  ['settleAfter wins under fence',                      { ...SETTLES, ...FINAL },  [{}],                       60_000],
+  ['settleAfter wins on a route',                       {},                        [{ ...SETTLES, ...FINAL }], 60_000],
+  ['a status is final only if both routes say so',      {},                        [FINAL, {}],                60_000],
+] as [string, Given, Given[], number][]) {
+  test(name, () => assert.equal(waitMs({ ...DEFAULTS, fence, routes }, { status: 503 }, 0), expected))
+}
+
+test('noSettleAfter covers no early response, grpc-status, broken connection or crash', () => {
+  const written = { ...DEFAULTS, fence: { noSettleAfter: [200, 500, 503, 504] } }
+  for (const facts of [
+    { status: 503, sent: 'part' },
+    { status: 503, grpcStatuses: [14] },
+    { status: 503, grpcStatuses: [13], respondedAfterMs: 0 },
+    { status: 200, grpcStatuses: [13] },
+    { status: undefined },
+  ] as const)
+    assert.equal(waitMs(written, facts, 0), 60_000)
+  assert.equal(crashSettleMs(settingsOf(written)), 60_000)
 })
 
 test('a crash waits responseTimeout, plus settle if that is set', () => {

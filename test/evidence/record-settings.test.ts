@@ -36,7 +36,15 @@ test('a change outdates the recent writes of the routes that it concerns', () =>
   const before = settingsOf({ routes })
   const all = Object.keys(KEYS)
   for (const [change, expected] of [
-    [{ routes: [PASSING, { path: JOBS, settle: '1m', settleAfter: [504], staleStatus: 412 }] }, []],
+    [
+      {
+        routes: [
+          PASSING,
+          { path: JOBS, settle: '1m', settleAfter: [504], noSettleAfter: [503], staleStatus: 412 },
+        ],
+      },
+      [],
+    ],
     [{ routes: [PASSING, { path: JOBS, scope: '/j/{job}' }] }, ['fencing', 'none', 'others']],
     [{ routes: [{ ...PASSING, methods: ['PUT'] }, { path: JOBS }] }, all],
     [{ routes: [...routes, { path: '/files/{f}' }] }, ['none', 'others']],

@@ -8,7 +8,13 @@ import {
   settleMsAfter,
 } from '../../src/model/settle.ts'
 
-const RULE = { isConfigured: false, statuses: [400], afterEndMs: 5, afterSendMs: 60 }
+const RULE = {
+  isConfigured: false,
+  statuses: [400],
+  finalStatuses: [] as number[],
+  afterEndMs: 5,
+  afterSendMs: 60,
+}
 const NOW = 1_000
 
 /** By default, the last byte was sent 10 ms ago. */
@@ -62,11 +68,23 @@ test('the longest settle time is the greater of the two', () => {
 })
 
 test('two rules together wait whenever one does, and as long', () => {
-  const other = { isConfigured: true, statuses: [400, 500], afterEndMs: 30, afterSendMs: 0 }
+  const other = {
+    isConfigured: true,
+    statuses: [400, 500],
+    finalStatuses: [503],
+    afterEndMs: 30,
+    afterSendMs: 0,
+  }
   for (const both of [combineSettleRules(RULE, other), combineSettleRules(other, RULE)]) {
     assert.deepEqual(
       { ...both, statuses: both.statuses.toSorted() },
-      { isConfigured: false, statuses: [400, 500], afterEndMs: 30, afterSendMs: 60 },
+      {
+        isConfigured: false,
+        statuses: [400, 500],
+        finalStatuses: [],
+        afterEndMs: 30,
+        afterSendMs: 60,
+      },
     )
   }
   assert.equal(combineSettleRules(other, other).isConfigured, true)

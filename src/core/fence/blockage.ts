@@ -1,5 +1,5 @@
 /** Says what a newer owner waits for at the barrier. It decides nothing. */
-import { adviseOnSettle } from '../../model/settle-advice.ts'
+import { adviseOnCause } from '../../model/settle-advice.ts'
 import type { SettleCause } from '../../model/settle-cause.ts'
 import type { Barrier } from './barrier.ts'
 import type { Write } from './write.ts'
@@ -68,11 +68,11 @@ function describeCause(cause: SettleCause | undefined): string {
     case 'overdue':
       return ', because it had outlasted upstream.responseTimeout when the proxy closed its connection.'
     case 'status': {
-      const { status, isSettleConfigured } = cause
-      const fact = `, because the API responded ${status}.`
-      if (status >= 400) return `${fact} Its work can go on after that status.`
-      if (isSettleConfigured) return `${fact} The setting settle says how long it works after that.`
-      return `${fact} The operator can ${adviseOnSettle(status)}.`
+      const fact = `, because the API responded ${cause.status}.`
+      const advice = adviseOnCause(cause)
+      if (advice !== undefined) return `${fact} The operator can ${advice}.`
+      if (cause.status >= 400) return `${fact} Its work can go on after that status.`
+      return `${fact} The setting settle says how long it works after that.`
     }
   }
 }

@@ -11,13 +11,15 @@ import type { CompiledRoute } from './scope.ts'
 type MatchKey =
   'path' | 'methods' | 'segments' | 'paths' | 'caseInsensitive' | 'allow' | 'scope' | 'declare'
 
+type SettleKey = 'settle' | 'settleAfter' | 'noSettleAfter'
+
 /**
  * The rules for a request. No key is optional, so a new route setting does not compile until
- * `combineRules` handles it. `settle` combines the settings `settle` and `settleAfter`, and
- * `buffer` is in bytes. The defaults of these three settings are already applied.
+ * `combineRules` handles it. `settle` combines the settings of `SettleKey`, and `buffer` is in
+ * bytes. The defaults of these settings are already applied.
  */
 export type Rules = {
-  readonly [Key in Exclude<keyof Route, MatchKey | 'settle' | 'settleAfter' | 'buffer'>]: Route[Key]
+  readonly [Key in Exclude<keyof Route, MatchKey | SettleKey | 'buffer'>]: Route[Key]
 } & { readonly settle: SettleRule; readonly buffer: number }
 
 export function readRules(settings: WaitSettings, route: Route): Rules {

@@ -3,7 +3,7 @@
  * and `../status/of-scope.ts` adds their remedies.
  */
 import type { HistoryEntry, HistoryEvent } from '../../evidence/history/history.ts'
-import { adviseOnSettle } from '../../model/settle-advice.ts'
+import { adviseOnCause } from '../../model/settle-advice.ts'
 import { nothing, type Advice } from '../remedies/advice.ts'
 import { remedyFor } from '../remedies/remedies.ts'
 import { HOUR, command, duration, readable, timeLeft } from '../words.ts'
@@ -172,10 +172,8 @@ function onSettling(
 ): Advice[] {
   const then = `Then ${who} ${queues ? 'writes' : 'can try again'}.`
   const why = `After ${describeCause(cause)}, the API gets time to finish. ${then}`
-  const remedy =
-    cause?.is === 'status' && cause.status < 400 && !cause.isSettleConfigured
-      ? [{ text: `To shorten later waits, ${adviseOnSettle(cause.status)}.` }]
-      : []
+  const shorten = adviseOnCause(cause)
+  const remedy = shorten === undefined ? [] : [{ text: `To shorten later waits, ${shorten}.` }]
   if (waitOf(situation) === 'soon') return [nothing(why), ...remedy]
   return [{ text: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }, ...remedy, NO_RESTART]
 }

@@ -13,7 +13,7 @@ import { watch } from '../../support/watch.ts'
 const TIMEOUT_MS = 10_000
 
 function settleFor(afterEndMs: number) {
-  return { isConfigured: true, statuses: [504], afterEndMs, afterSendMs: 0 }
+  return { isConfigured: true, statuses: [504], finalStatuses: [], afterEndMs, afterSendMs: 0 }
 }
 
 function start() {

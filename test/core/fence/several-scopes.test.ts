@@ -12,7 +12,7 @@ import { watch } from '../../support/watch.ts'
 type Tokens = Record<string, number>
 
 function settleFor(afterEndMs: number): SettleRule {
-  return { isConfigured: true, statuses: [504], afterEndMs, afterSendMs: 0 }
+  return { isConfigured: true, statuses: [504], finalStatuses: [], afterEndMs, afterSendMs: 0 }
 }
 
 function createParts(tokens: Tokens) {

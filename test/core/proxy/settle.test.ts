@@ -97,6 +97,49 @@ describe('settleAfter', () => {
   })
 })
 
+describe('noSettleAfter', () => {
+  const FINAL = { ...LONG, noSettleAfter: [202, 503] }
+
+  test('a newer owner does not wait after a listed status, but after any other failure', async (t) => {
+    const proxy = await start(t, { fence: FINAL, shutdownTimeoutMs: 0 })
+    const results = []
+    for (const [job, end] of ['202', '503', '504', 'reset'].entries()) {
+      await resultOf(proxy, 41, `/jobs/${job}/${end}`)
+      results.push(await resultOf(proxy, 42, `/jobs/${job}/state`))
+    }
+    assert.deepEqual(results, ['accepted', 'accepted', 'busy', 'busy'])
+  })
+
+  for (const [change, before, after] of [
+    ['adds', LONG, FINAL],
+    ['removes', FINAL, LONG],
+  ] as const) {
+    test(`a write settles if a reload ${change} its status meanwhile`, async (t) => {
+      const proxy = await start(t, { fence: before, shutdownTimeoutMs: 0 })
+      const held = resultOf(proxy, 41, '/jobs/17/held')
+      await until(() => proxy.upstream.seen.length === 1)
+      const fence = { ...proxy.config.fence, noSettleAfter: [], ...after }
+      await proxy.running.reload({ ...proxy.config, fence })
+      proxy.upstream.seen[0]?.res.writeHead(503).end()
+      await held
+      assert.equal(await resultOf(proxy, 42), 'busy')
+    })
+  }
+
+  test('it is advised after a 503 with its risk, and never after a 504', async (t) => {
+    const { port } = await start(t, { fence: LONG, shutdownTimeoutMs: 0 })
+    const refusalAfter = async (status: number) => {
+      await write(port, 41, { path: `/jobs/${status}/${status}` })
+      return (await write(port, 42, { path: `/jobs/${status}/state` })).body
+    }
+    assert.match(
+      await refusalAfter(503),
+      /add 503 to noSettleAfter .* timeout handler or a gateway/,
+    )
+    assert.doesNotMatch(await refusalAfter(504), /noSettleAfter/)
+  })
+})
+
 /** Whether a write settles if the upstream sends `response` at its first byte, and closes. */
 async function settles(
   t: TestContext,
@@ -232,7 +275,10 @@ describe('without a configured settle', () => {
       lines.map(({ route }) => route),
       [ROUTE.path],
     )
-    assert.match(String(lines[0]?.['msg']), /responded 202.* set settle .*0s if every 202 is final/)
+    assert.match(
+      String(lines[0]?.['msg']),
+      /responded 202.* set settle .*noSettleAfter if every 202 is final/,
+    )
   })
 })
 

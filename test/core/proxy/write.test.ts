@@ -23,6 +23,7 @@ const RESPONDED: ExchangeFacts = { sent: 'all', status: 200, endedBy: 'upstream'
 const settleFor = (afterEndMs: number) => ({
   isConfigured: true,
   statuses: [504],
+  finalStatuses: [],
   afterEndMs,
   afterSendMs: 0,
 })

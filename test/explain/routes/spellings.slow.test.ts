@@ -33,6 +33,7 @@ const KEYS: Record<keyof Route, typeof BY_FORM | readonly unknown[]> = {
   repeat: ['once'],
   settle: ['1s'],
   settleAfter: [[202]],
+  noSettleAfter: [[503]],
   onTakeover: ['finish'],
   buffer: ['1MB'],
 }

@@ -144,5 +144,8 @@ describe("the API's last failure", () => {
 test('with routes from a flag, the remedy for the wait after a 202 names fence.settle', async (t) => {
   const it = await stage(t, { routes: undefined }, { scope: [JOBS] })
   await it.send('PUT /jobs/17/status202', 42)
-  assert.match((await it.run('status')).text, /[Ss]et fence\.settle to .* 0s if every 202 is final/)
+  assert.match(
+    (await it.run('status')).text,
+    /[Ss]et fence\.settle to .* fence\.noSettleAfter if every 202 is final/,
+  )
 })

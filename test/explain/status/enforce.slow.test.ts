@@ -86,7 +86,7 @@ test('a 202 on a route without settle is a note, which names the setting that en
   await it.expect('note settle_not_configured')
   const { code, text } = await it.run('status')
   assert.equal(code, 0)
-  assert.match(text, /settle of .* 0s if every 202 is final/)
+  assert.match(text, /settle of .* noSettleAfter of that route if every 202 is final/)
   await it.reload({ routes: [{ path: JOBS, settle: '0s' }] })
   await it.expect()
   it.assertOutput('unfinished')

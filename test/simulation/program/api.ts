@@ -11,6 +11,7 @@ import {
   allowedWorkMs,
   API_PORT,
   mayBeQuickError,
+  finalStatusesOf,
   openStatusesOf,
   OVERDUE_TIMEOUTS,
   QUICK_ERROR_SETTLE_MS,
@@ -182,7 +183,8 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
   const isUnapplied = plan === 'early' && refusal === 'challenge' && !openStatuses.includes(401)
   // No list of statuses has 204, so it is always final.
   const mayBeOpen = plan === 'open' || (plan === 'late' && !simulation.isCalm && random.chance(0.5))
-  const drawnStatus = mayBeOpen ? random.pick([429, 202, ...openStatuses]) : 204
+  const unusual = [429, 202, ...openStatuses, ...finalStatusesOf(limits, routes)] as const
+  const drawnStatus = mayBeOpen ? random.pick(unusual) : 204
   const status = QUEUED in req.headers ? 202 : Number(req.headers[STATUS] ?? drawnStatus)
   const isOpen = openStatuses.includes(status)
   const delayMs = Number(req.headers[DELAY] ?? drawDelayMs(simulation, plan, limits))
@@ -219,7 +221,7 @@ function respond(simulation: Simulation, req: IncomingMessage, res: ServerRespon
       const grpcStatus = { 'grpc-status': random.pick([4, 14]) }
       if (random.chance(0.5)) res.writeHead(200, grpcStatus)
       else res.writeHead(200).addTrailers(grpcStatus)
-      end(200, 504)
+      end(200, 'unknown')
     } else if (plan === 'ambiguous') {
       exchange.end()
       req.socket.end(`HTTP/1.1 200 OK\n${random.pick(AMBIGUOUS)}`)

@@ -62,6 +62,12 @@ export function drawLimits(random: Random, features: ReadonlySet<Feature>) {
       jobs: random.pick([undefined, undefined, [200]]),
       drafts: random.pick([undefined, []]),
     } as Partial<Record<RouteName, number[] | undefined>>,
+    // A history needs a 202 to leave work in the API, so only a case makes it final.
+    noSettleAfter: random.pick([undefined, undefined, [503], [408, 500, 504]]),
+    routeNoSettleAfter: {
+      jobs: random.pick([undefined, undefined, [200, 429, 502]]),
+      drafts: random.pick([undefined, [401, 503]]),
+    } as Partial<Record<RouteName, number[] | undefined>>,
     takeoverTimeoutMs: random.pick([undefined, undefined, 0, 1_500, 8_000]),
     responseTimeoutMs: random.pick([1_500, 1_500, 4_000, 7_000]),
     readTimeoutMs: random.pick([undefined, 20_000]),
@@ -140,6 +146,7 @@ export function settingsOf(fixed: Fixed, version: Version, replica: number): Fil
     fence: {
       settle: text(limits.settleMs),
       settleAfter: limits.settleAfter,
+      noSettleAfter: limits.noSettleAfter,
       takeoverTimeout: text(limits.takeoverTimeoutMs),
       maxWaiting,
       buffer: limits.bufferBytes,
@@ -158,10 +165,11 @@ export function settingsOf(fixed: Fixed, version: Version, replica: number): Fil
 }
 
 function routesOf({ features, ...fixed }: Fixed, version: Version): object[] {
-  const { routeSettleMs, routeSettleAfter } = version.limits
+  const { routeSettleMs, routeSettleAfter, routeNoSettleAfter } = version.limits
   const waits = (route: RouteName) => ({
     settle: text(routeSettleMs[route]),
     settleAfter: routeSettleAfter[route],
+    noSettleAfter: routeNoSettleAfter[route],
   })
   const scope = '/jobs/{job}'
   const declare = ['/jobs/{job:int}']
@@ -221,14 +229,33 @@ export const WHOLE_BODY_TIMEOUTS = 10
 /** Newer owners wait for an overdue write until this many times `responseTimeout` after its sending. */
 export const OVERDUE_TIMEOUTS = 10
 
+/** The first list that has the status decides. */
+function listOf(limits: Limits, route: RouteName, status: number) {
+  if (limits.routeSettleAfter[route]?.includes(status)) return 'settleAfter'
+  if (limits.routeNoSettleAfter[route]?.includes(status)) return 'noSettleAfter'
+  if (limits.settleAfter?.includes(status)) return 'settleAfter'
+  return limits.noSettleAfter?.includes(status) ? 'noSettleAfter' : undefined
+}
+
 function settleAfterOf(limits: Limits, routes: readonly RouteName[]): number[] {
   const ofRoutes = routes.flatMap((route) => limits.routeSettleAfter[route] ?? [])
-  return [...(limits.settleAfter ?? []), ...ofRoutes]
+  return [...(limits.settleAfter ?? []), ...ofRoutes].filter((status) =>
+    routes.some((route) => listOf(limits, route, status) === 'settleAfter'),
+  )
+}
+
+/** The statuses that would settle without `noSettleAfter`. */
+export function finalStatusesOf(limits: Limits, routes: readonly RouteName[]): number[] {
+  return DEFAULT_OPEN_STATUSES.filter((status) =>
+    routes.every((route) => listOf(limits, route, status) === 'noSettleAfter'),
+  )
 }
 
 /** The statuses after which the API may work on. */
 export function openStatusesOf(limits: Limits, routes: readonly RouteName[]): number[] {
-  return [...DEFAULT_OPEN_STATUSES, ...settleAfterOf(limits, routes)]
+  const final = finalStatusesOf(limits, routes)
+  const defaults = DEFAULT_OPEN_STATUSES.filter((status) => !final.includes(status))
+  return [...defaults, ...settleAfterOf(limits, routes)]
 }
 
 /** Whether a replica may take the response for a quick error, if it comes `afterMs` after the request's first byte. */

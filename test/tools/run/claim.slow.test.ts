@@ -133,7 +133,10 @@ describe('a claim', () => {
     upstream.seen[0]?.res.writeHead(202).end()
     await older
     await until(() => said.length > 1)
-    assert.match(said[1] ?? '', /responded 202\. .* set settle .* 0s if every 202 is final/)
+    assert.match(
+      said[1] ?? '',
+      /responded 202\. .* set settle .* noSettleAfter if every 202 is final/,
+    )
     interrupted.abort(new Error('interrupted'))
     await assert.rejects(done, /interrupted/)
   })

@@ -154,9 +154,13 @@ describe('the ownership of a run', () => {
     await release(port, lease)
     await assert.rejects(ownWith({ url: `http://127.0.0.1:${port}` }), {
       exitCode: 69,
-      message: /responded 202\. .* 0s if every 202 is final\. .* With run, use --wait\.$/,
+      message:
+        /responded 202\. .* noSettleAfter if every 202 is final\. .* With run, use --wait\.$/,
     })
-    assert.match(said.join('\n'), /^waiting for .* responded 202\. .* 0s if every 202 is final\.$/)
+    assert.match(
+      said.join('\n'),
+      /^waiting for .* responded 202\. .* noSettleAfter .* can send it\.$/,
+    )
   })
 
   test('does not name --takeover-timeout if the proxy goes away during that wait', async (t) => {

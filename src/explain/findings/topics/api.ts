@@ -160,11 +160,11 @@ export function describeUnfinished(
 ): Described {
   // A route that comes from a flag or a variable cannot have settings.
   const isInFile = route.startsWith('/') && launch?.given === undefined
-  const setting = isInFile ? 'the settle of that route' : 'fence.settle'
+  const name = (setting: string) => (isInFile ? `the ${setting} of that route` : `fence.${setting}`)
   return {
     title: `New owners wait after each ${status}.`,
     // The remedy is part of the text, because the short status lists no advice for a note.
-    text: `A write to ${nameRoute(route)} got that status ${ago(at, now)}, and no settle is set, so they wait until responseTimeout has passed. ${sentence(adviseOnSettle(status, setting))}`,
+    text: `A write to ${nameRoute(route)} got that status ${ago(at, now)}, and no settle is set, so they wait until responseTimeout has passed. ${sentence(adviseOnSettle(status, name))}`,
     advice: [],
   }
 }

@@ -5,7 +5,7 @@ import { containsLogin } from '../../../base/secrets.ts'
 import { cors, maxToken } from '../../../config/access.ts'
 import { buffer } from '../../../config/buffer.ts'
 import { nearest } from '../../../config/errors.ts'
-import { changeId } from '../../../config/routes.ts'
+import { changeId, statuses } from '../../../config/routes.ts'
 import { createUntil } from '../../../config/store-creation.ts'
 import type { Texts } from '../model/pod.ts'
 import { parseQuantity } from '../model/quantity.ts'
@@ -126,6 +126,7 @@ const Annotations = z
     image: image.optional(),
     leases: choice('true', 'false').optional(),
     settle: duration.optional(),
+    'no-settle-after': setting(statuses).optional(),
     buffer: setting(buffer).optional(),
     'token-max': setting(maxToken).optional(),
     'cors-origins': setting(cors.shape.origins).optional(),

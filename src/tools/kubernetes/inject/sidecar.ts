@@ -157,6 +157,7 @@ function settingsOf({ wanted, isStoreEphemeral, isOnNodeDisk }: SidecarPlan) {
     FENCING_PROXY_HISTORY_MAX_SIZE: store === 'sqlite' ? undefined : '64MB',
     FENCING_PROXY_ACCEPT_ROUTES: wanted['accept-routes'],
     FENCING_PROXY_FENCE_SETTLE: settle,
+    FENCING_PROXY_FENCE_NO_SETTLE_AFTER: wanted['no-settle-after'],
     FENCING_PROXY_FENCE_BUFFER: wanted.buffer,
     FENCING_PROXY_LEASES: leases,
     FENCING_PROXY_TOKEN_MAX: wanted['token-max'],

@@ -32,6 +32,9 @@ export type CaseName = keyof typeof CASES
 
 export const CASE_NAMES = Object.keys(CASES) as CaseName[]
 
+/** Unless a case says otherwise, every status that it sends settles. */
+const FOR_CASES = { maxTtlMs: LONG_TTL_MS, noSettleAfter: undefined, routeNoSettleAfter: {} }
+
 /** The replicas must be running. Without `names`, it draws one case. */
 export async function playCases(
   simulation: Simulation,
@@ -49,7 +52,7 @@ export async function playCases(
     const { limits, play }: Case = CASES[name]
     trace.note(FAULT, `the next case is ${name}`)
     await reloadAll(simulation, {
-      limits: { ...drawLimits(random, fixed.features), maxTtlMs: LONG_TTL_MS, ...limits },
+      limits: { ...drawLimits(random, fixed.features), ...FOR_CASES, ...limits },
       isAdopted: false,
     })
     // No earlier start or crash may excuse a violation.

@@ -211,6 +211,11 @@ export const CASE_DEFECTS: Readonly<Record<string, CaseDefect>> = {
     case: 'lists-that-add',
     rules: TOO_EARLY,
   },
+  'fence-overrides-route': {
+    builders: endingWithStatus(503),
+    case: 'settleAfter-over-noSettleAfter',
+    rules: TOO_EARLY,
+  },
   'queued-fin-taken-for-half-close': {
     patch: () => void mock.getter(BufferedUpload.prototype, 'mayHideDisconnect', () => false),
     case: 'client-leaves-during-wait',

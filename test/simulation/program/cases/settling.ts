@@ -37,6 +37,14 @@ export const SETTLING = {
     limits: { settleMs: 0, routeSettleMs: {}, responseTimeoutMs: 7_000 },
     play: takeOverAtOnce,
   },
+  'status-in-noSettleAfter': {
+    limits: { ...NO_SETTLE, settleAfter: [202], routeNoSettleAfter: { jobs: [202] } },
+    play: takeOverAtOnce,
+  },
+  'settleAfter-over-noSettleAfter': {
+    limits: { ...NO_SETTLE, noSettleAfter: [503], routeSettleAfter: { jobs: [503] } },
+    play: (stage) => respond(stage, 503),
+  },
 } satisfies Record<string, Case>
 
 const answeredWith = (own: Ownership, status: number, delayMs = 0) =>

@@ -281,6 +281,17 @@ describe('the sidecar gets what the annotations ask for', () => {
     assert.ok(sqlite.leases)
   })
 
+  test('no-settle-after sets fence.noSettleAfter', () => {
+    for (const text of ['202, 503', '[202, 503]']) {
+      const { config } = configOf({ ...ENOUGH, 'no-settle-after': text })
+      assert.deepEqual(config.fence.noSettleAfter, [202, 503])
+    }
+    assert.match(
+      denial(podOf({ annotations: { ...ENOUGH, 'no-settle-after': '5xx' } })),
+      /no-settle-after: "5xx"/,
+    )
+  })
+
   test('a shared store needs no settle', () => {
     const { config } = configOf(without('settle', without('store-volume', SHARED)))
     assert.equal(config.fence.isSettleConfigured, false)
