@@ -47,7 +47,10 @@ type SharedStore = Exclude<Config['store'], { type: 'sqlite' }>
 
 export type Overrides = {
   [
-    K in Exclude<keyof Config, 'store' | 'listen' | 'tls' | 'clients' | 'cors' | 'observe'>
+    K in Exclude<
+      keyof Config,
+      'store' | 'listen' | 'tls' | 'clients' | 'cors' | 'observe' | 'podAddresses'
+    >
   ]?: Config[K] extends readonly unknown[] ? Config[K] : Partial<NonNullable<Config[K]>>
 } & {
   listen?: Config['listen']
@@ -55,6 +58,7 @@ export type Overrides = {
   clients?: Config['clients']
   cors?: Config['cors']
   observe?: Config['observe']
+  podAddresses?: Config['podAddresses']
   store?: Partial<Exclude<Config['store'], SharedStore>> | SharedStore
 }
 
@@ -89,6 +93,7 @@ export function configFor(url: string, dataFolder: string, overrides: Overrides 
     clients: overrides.clients,
     cors: overrides.cors,
     ...(overrides.observe && { observe: overrides.observe }),
+    ...(overrides.podAddresses && { podAddresses: overrides.podAddresses }),
     store:
       overrides.store?.type === 'postgres' || overrides.store?.type === 'etcd'
         ? overrides.store

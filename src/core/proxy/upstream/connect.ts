@@ -1,6 +1,7 @@
 import net, { isIP, type Socket } from 'node:net'
 import { connect as connectTls, createSecureContext } from 'node:tls'
 import type { ForwardSettings } from './exchange.ts'
+import { pathsFromPod, type Source } from './source.ts'
 import { explainUnreachable } from './unreachable.ts'
 
 /** The size of Node's socket reads. */
@@ -15,7 +16,10 @@ const FULL_QUEUE_MS = 10
 /**
  * Opens an upstream connection, and calls `done` once. Returns a function that aborts the attempt.
  */
-export type Connect = (done: (...outcome: [null, Socket] | [Error, null]) => void) => () => void
+export type Connect = (
+  done: (...outcome: [null, Socket] | [Error, null]) => void,
+  source?: Source,
+) => () => void
 
 /**
  * Returns a function that connects to the upstream over TCP or a Unix socket, with TLS for an https
@@ -50,11 +54,14 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
     ALPNProtocols: ['http/1.1'],
   }
   const input = sharesMemory && !isSecure ? Buffer.allocUnsafeSlow(READ_BYTES) : undefined
+  const paths = { default: [], pod: pathsFromPod(settings) }
   const limitMs = Math.min(CONNECT_TIMEOUT_MS, responseTimeoutMs)
   /** Lets the next connection resume the TLS session. */
   let session: Buffer | undefined
 
-  return (done) => {
+  return (done, source = 'default') => {
+    const untried = [...paths[source]]
+    let refusal: Error | undefined
     let socket: Socket | undefined
     let again: NodeJS.Timeout | undefined
     let isOver = false
@@ -70,9 +77,16 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
         again = setTimeout(open, FULL_QUEUE_MS)
         return
       }
+      if (error.code === 'ECONNREFUSED' && untried.length > 0) {
+        refusal = error
+        open()
+        return
+      }
       stop()
       socket?.destroy()
-      done(explainUnreachable(error, settings), null)
+      // A refusal says more than the failure of a family that the Pod may lack.
+      const cause = error.syscall === 'connect' ? (refusal ?? error) : error
+      done(explainUnreachable(cause, settings), null)
     }
     const succeed = (opened: Socket) => {
       if (isOver) return
@@ -85,7 +99,7 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
         callback: (bytes: number) => plain.emit('data', input.subarray(0, bytes)),
       }
       const plain: Socket = net
-        .connect({ ...address, ...(onread && { onread }) })
+        .connect({ ...address, ...untried.shift(), ...(onread && { onread }) })
         .on('error', fail)
         .setNoDelay(true)
         .setKeepAlive(true, 60_000)

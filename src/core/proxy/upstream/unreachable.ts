@@ -1,3 +1,4 @@
+import { POD_IPS_VARIABLE } from '../../../config/pod-addresses.ts'
 import type { ForwardSettings } from './exchange.ts'
 
 /** Error messages that tell an operator why an upstream connection failed. */
@@ -80,7 +81,7 @@ export function explainTlsRejection(
 }
 
 function reasonOf(
-  { code = '', message }: NodeJS.ErrnoException,
+  { code = '', message, syscall }: NodeJS.ErrnoException,
   { url, socketPath, tls }: ForwardSettings,
 ): string | undefined {
   const aboutCertificate =
@@ -93,6 +94,8 @@ function reasonOf(
     return `either the upstream has only outdated TLS versions or ciphers: enable TLS 1.2 with AES-GCM there. Or it ${aboutCertificate}`
   // Node has no specific code for these errors, so match the message.
   if (/(?:key|algorithm) too weak$/.test(message)) return WEAK_TLS
+  if (syscall === 'bind' && code === 'EADDRNOTAVAIL')
+    return `${POD_IPS_VARIABLE} lists an address that is not this Pod's: correct or remove the variable`
   const address = socketPath ?? url
   switch (code) {
     case 'ENOENT':

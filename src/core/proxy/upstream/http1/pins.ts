@@ -171,7 +171,7 @@ export class Pin implements Pool {
         this.#waiting = undefined
         borrower.fail(error)
       }
-    })
+    }, borrower.source)
   }
 
   #closeIfUnusable(): void {

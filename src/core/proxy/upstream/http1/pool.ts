@@ -1,19 +1,20 @@
 import type { Connect } from '../connect.ts'
 import { Connection, type Pool, type Borrower } from './connection.ts'
 import type { ForwardSettings } from '../exchange.ts'
+import type { Source } from '../source.ts'
 
 /**
  * Connections to the upstream, up to a limit. When all are in use, exchanges queue in the order of
- * their arrival.
+ * their arrival. An exchange gets only a connection from its own source address.
  */
 export class SharedPool implements Pool {
   readonly isPinned = false
   readonly #settings: ForwardSettings
   readonly #connect: Connect
   readonly #limit: number
-  readonly #open = new Set<Connection>()
+  readonly #open = new Map<Connection, Source>()
   /** The abort function of each pending connection attempt. */
-  readonly #opening = new Set<() => void>()
+  readonly #opening = { default: new Set<() => void>(), pod: new Set<() => void>() }
   /**
    * The idle connections, as a stack. The most recently used is taken first, so that the others can
    * time out and close.
@@ -30,7 +31,11 @@ export class SharedPool implements Pool {
   }
 
   get isOpening(): boolean {
-    return this.#opening.size > 0
+    return this.#attempts > 0
+  }
+
+  get #attempts(): number {
+    return this.#opening.default.size + this.#opening.pod.size
   }
 
   request(borrower: Borrower): void {
@@ -39,15 +44,14 @@ export class SharedPool implements Pool {
   }
 
   cancel(borrower: Borrower): void {
-    const at = this.#queue.indexOf(borrower)
-    if (at !== -1) this.#queue.splice(at, 1)
+    remove(this.#queue, borrower)
   }
 
   close(): void {
     clearImmediate(this.#serving)
     clearTimeout(this.#closingIdle)
-    for (const stop of this.#opening) stop()
-    for (const connection of this.#open) connection.close()
+    for (const stop of [...this.#opening.default, ...this.#opening.pod]) stop()
+    for (const connection of this.#open.keys()) connection.close()
   }
 
   giveBack(connection: Connection): void {
@@ -58,8 +62,7 @@ export class SharedPool implements Pool {
 
   lose(connection: Connection): void {
     this.#open.delete(connection)
-    const at = this.#free.indexOf(connection)
-    if (at !== -1) this.#free.splice(at, 1)
+    remove(this.#free, connection)
     this.#serveSoon()
   }
 
@@ -75,36 +78,55 @@ export class SharedPool implements Pool {
   readonly #serve = (): void => {
     this.#serving = undefined
     const now = performance.now()
-    while (this.#queue.length > 0) {
-      const connection = this.#free.pop()
-      if (connection === undefined) break
-      const isWanted = !connection.mayBeStale || this.#queue[0]?.needsNew === false
-      if (!isWanted || !connection.isUsable(now)) connection.close()
-      else if (this.#queue.shift()?.take(connection) === false) this.#free.push(connection)
+    const waiting = { default: 0, pod: 0 }
+    for (const borrower of [...this.#queue]) {
+      const { source } = borrower
+      const connection = this.#takeIdle(borrower, now)
+      if (connection !== undefined) {
+        this.cancel(borrower)
+        if (!borrower.take(connection)) this.#free.push(connection)
+      } else if (++waiting[source] > this.#opening[source].size && this.#makeRoom())
+        this.#openOne(source)
     }
     for (const borrower of this.#queue) borrower.wait()
-    while (
-      this.#queue.length > this.#opening.size &&
-      this.#opening.size + this.#open.size < this.#limit
-    ) {
-      this.#openOne()
-    }
   }
 
-  #openOne(): void {
+  #takeIdle({ source, needsNew }: Borrower, now: number): Connection | undefined {
+    const connection = this.#free.findLast(
+      (idle) =>
+        this.#open.get(idle) === source && !(needsNew && idle.mayBeStale) && idle.isUsable(now),
+    )
+    if (connection !== undefined) remove(this.#free, connection)
+    return connection
+  }
+
+  /** Whether another connection may open. At the limit, it replaces the one that is idle longest. */
+  #makeRoom(): boolean {
+    if (this.#open.size + this.#attempts < this.#limit) return true
+    const idle = this.#free.shift()
+    idle?.close()
+    return idle !== undefined && this.#open.delete(idle)
+  }
+
+  #openOne(source: Source): void {
+    const opening = this.#opening[source]
     const stop = this.#connect((error, socket) => {
-      this.#opening.delete(stop)
+      opening.delete(stop)
       if (error === null) {
         const connection = new Connection(socket, this.#settings, this)
-        this.#open.add(connection)
+        this.#open.set(connection, source)
         this.giveBack(connection)
         return
       }
-      // Fail a borrower only if the remaining attempts cannot serve the whole queue.
-      if (this.#queue.length > this.#opening.size) this.#queue.shift()?.fail(error)
+      // Fail a borrower only if the remaining attempts cannot serve all that wait.
+      const [first, ...others] = this.#queue.filter((borrower) => borrower.source === source)
+      if (first !== undefined && others.length >= opening.size) {
+        this.cancel(first)
+        first.fail(error)
+      }
       this.#serveSoon()
-    })
-    this.#opening.add(stop)
+    }, source)
+    opening.add(stop)
   }
 
   readonly #closeIdle = (): void => {
@@ -118,4 +140,9 @@ export class SharedPool implements Pool {
       this.#closingIdle = setTimeout(this.#closeIdle, this.#settings.keepAliveMs).unref()
     }
   }
+}
+
+function remove<T>(list: T[], item: T): void {
+  const at = list.indexOf(item)
+  if (at !== -1) list.splice(at, 1)
 }

@@ -17,6 +17,7 @@ import { FrameScanner } from './frames.ts'
 import { Pins, TOO_MANY_PINS, type Pin, type PinningSettings } from './pins.ts'
 import { MAX_HEAD_BYTES, type ResponseHead } from './parser.ts'
 import { isProxyHeader, passHead, passInterim, passTrailers } from '../response.ts'
+import { sourceFor } from '../source.ts'
 import { explainTlsRejection } from '../unreachable.ts'
 import { createUpgrader, onResponse } from './upgrade.ts'
 
@@ -134,7 +135,8 @@ class Tunnel implements Exchange {
         opened(error, socket)
       }
       const pinned = pin?.detach()
-      if (pinned === undefined) this.#stopConnecting = connect(connected)
+      const source = sourceFor(this.#outgoing.req.socket, this.#settings)
+      if (pinned === undefined) this.#stopConnecting = connect(connected, source)
       // Wait until `watch` has received the request, so that the request can still be aborted.
       else process.nextTick(opened, null, pinned)
       return undefined
