@@ -5,7 +5,7 @@
 
 /** A line up to its value: indentation, indicators, a key, and anchors or tags. */
 const LINE_START =
-  /( *)((?:[-?:](?: +|(?=[\r\n])))*)((?:[&!]\S* +){0,2}(?:"[^"\n]*"|'[^'\n]*'|[^\s"'[{#&!|>](?:[^\n#]|(?<=\S)#){0,1024}?) *:(?=\s|$))?[ \t]*(?:[&!]\S*[ \t]*)*/y
+  /( *)((?:[-?:](?: +|(?=[\r\n])))*)((?:[&!]\S* +){0,2}(?:"(?:[^"\\\n]|\\.){0,1024}"|'(?:[^'\n]|''){0,1024}'|[^\s"'[{#&!|>](?:[^\n#]|(?<=\S)#){0,1024}?) *:(?=\s|$))?[ \t]*(?:[&!]\S*[ \t]*)*/y
 
 const FLOW_TOKEN =
   /"[^"\\]*(?:\\[^][^"\\]*)*"|'[^']*(?:''[^']*)*'|#.*|[[\]{}]|[^\s[\]{},:"'#](?:[^\n[\]{},:#]+|:(?!\s)|(?<!\s)#)*/g
@@ -19,6 +19,8 @@ const MAX_INDENT = 100
  * - So must a `|` or `>` that has a line of its own.
  * - A comment needs a space before it, and so does the colon after an alias.
  * - The `-` in `[+, -]` needs quotes.
+ * - `\'` is no escape.
+ * - A blank line after an escaped line break is valid, but `yaml` drops it unless it is an escape.
  */
 export function repairYaml(text: string): string {
   const pieces: string[] = []
@@ -53,7 +55,9 @@ export function repairYaml(text: string): string {
     at = nextLine(text, end)
     if (isEntry) belowEntry = at
     pieces.push(
-      start.replace(/(?<=^[-?: ]*\*[\w-]+):(?=\s|$)/, ' :'),
+      start
+        .replace(/(?<=^[-?: ]*\*[\w-]+):(?=\s|$)/, ' :')
+        .replace(/^[-?: ]*(?:[&!]\S* +)*".*"/, repairEscapes),
       repairFlowNode(text.slice(value, end), Math.min(owner, MAX_INDENT) + 1),
       text.slice(end, at).replace(end > value ? /^()#/ : /^([|>][-+\d]*)#/, '$1 #'),
     )
@@ -92,10 +96,17 @@ function endOfFlowNode(text: string, start: number): number | undefined {
 function repairFlowNode(node: string, indent: number): string {
   const repairToken = (token: string, at: number) => {
     if (token === '-') return "'-'"
+    if (token.startsWith('"')) return repairEscapes(token)
     if (token.startsWith('#') && /\S/.test(node.charAt(at - 1))) return ` ${token}`
     return /^\*[\w-]+$/.test(token) && node[at + token.length] === ':' ? `${token} ` : token
   }
   return node
     .replace(FLOW_TOKEN, repairToken)
     .replace(/\n *(?=[^ \r\n])/g, (found) => found.padEnd(indent + 1))
+}
+
+function repairEscapes(quoted: string): string {
+  return quoted.replace(/\\(?:\r?\n(?:[ \t]*\r?\n)+|[^])/g, (escape) =>
+    escape === "\\'" ? "'" : escape.replace(/\n[ \t]*(?=\r?\n)/g, '\n\\n\\'),
+  )
 }

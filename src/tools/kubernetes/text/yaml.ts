@@ -24,9 +24,9 @@ export interface Syntax {
 
 /**
  * An escaped quote at the end of a line. If the next line is indented too little, the parser takes
- * it for the closing quote, and reports no error.
+ * it for the closing quote, and reports no error. Or a blank line after an escaped line break.
  */
-const MAY_BE_MISREAD = /(?:\\"|'')\r?\n/
+const MAY_BE_MISREAD = /(?:\\"|''|\\\r?\n[ \t]*)\r?\n/
 
 export function parseYaml(typed: string, maxTokens = MAX_TOKENS): Syntax {
   // kubectl adds a final line break, which matters in a block scalar.

@@ -38,6 +38,17 @@ test('invalid YAML that kubectl accepts is accepted', () => {
   })
 })
 
+test('escapes in double quotes are read as kubectl reads them', () => {
+  const cases: [yaml: string, value: unknown][] = [
+    [String.raw`a: "echo \'a\'"`, { a: "echo 'a'" }],
+    [String.raw`["\\'", "\\\'", '\', "\'"]`, ["\\'", "\\'", '\\', "'"]],
+    [String.raw`"\"\'": "\'"`, { '"\'': "'" }],
+    [`a: |\n  "\\'"\nb: x "\\'"\nc: "\\'"`, { a: `"\\'"\n`, b: `x "\\'"`, c: "'" }],
+    ['a: "b \\\n\n  \n  c"', { a: 'b \n\nc' }],
+  ]
+  for (const [yaml, value] of cases) assert.deepEqual(read(yaml), value, yaml)
+})
+
 test("a block scalar's sign may stand exactly below its key or dash", () => {
   assert.deepEqual(
     read('m:\n  a: # c\n  |\n    x\n  b:\n\n  # c\n  >-\n    y\n  c:\n  -\n  |2\n     z'),
