@@ -1,6 +1,14 @@
 /** A copy in the store's place admits nothing, and the commands make it a store beside a waiting proxy. */
 import assert from 'node:assert/strict'
-import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import {
+  chmodSync,
+  cpSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -95,6 +103,18 @@ test('restore changes nothing without --generation or --current, or with both', 
   it.shows('restore-needs-flag', await it.run(`restore ${it.backup}`, 2))
   await it.run(`restore ${it.backup} --current --generation 1`, 2)
   assert.ok(!readdirSync(it.data).includes('fence.db'))
+})
+
+test('backup makes the file behind its standard output private', async (t) => {
+  const it = await staged(t)
+  await it.run(RESUME)
+  await it.start()
+  const file = join(it.folder, 'redirected.db')
+  writeFileSync(file, '')
+  chmodSync(file, 0o644)
+  assert.doesNotMatch(await it.run(`backup - > ${file}`), /chmod/)
+  assert.equal(statSync(file).mode & 0o777, 0o600)
+  assert.ok(statSync(file).size > 0)
 })
 
 test('a generation that a copy has already had makes no store of it', async (t) => {

@@ -1,4 +1,5 @@
 /** `fencing-proxy backup`. */
+import { fchmodSync, fstatSync } from 'node:fs'
 import type { IncomingMessage } from 'node:http'
 import { pipeline } from 'node:stream/promises'
 import type { Place } from '../../../base/command.ts'
@@ -16,13 +17,32 @@ export async function backup(it: AdminRun, file: string, force: boolean): Promis
       const steps = [{ text: 'Name a file, or redirect the output:', command: TO_OUTPUT }]
       throw new CommandError({ fact: 'a terminal cannot show a backup', steps }, true)
     }
-    await pipeline(await copy(), host.output, { end: false })
-    // The shell created the file, which is world-readable with the usual umask.
-    host.note('Keep this copy of the store private (chmod 600): it has the key that seals tokens.')
+    const response = await copy()
+    const isPrivate = makePrivate(host.output)
+    await pipeline(response, host.output, { end: false })
+    if (!isPrivate) host.note(KEEP_PRIVATE)
     return
   }
   const size = await saveBackup(copy, file, force, host)
   host.note(showExplanation(describeBackup(file, size), await placeOfStore(it)))
+}
+
+const KEEP_PRIVATE =
+  'Keep this copy of the store private (chmod 600): it has the key that seals tokens.'
+
+/**
+ * The shell has created the file, which is world-readable with the usual umask. Returns false for a
+ * pipe, and if the mode cannot be changed, as for another user's file.
+ */
+function makePrivate({ fd }: AdminRun['host']['output']): boolean {
+  try {
+    if (fd === undefined || !fstatSync(fd).isFile()) return false
+    fchmodSync(fd, 0o600)
+    // Some file systems ignore the change.
+    return (fstatSync(fd).mode & 0o077) === 0
+  } catch {
+    return false
+  }
 }
 
 /** Only the proxy knows the flags that select its store. The backup is complete without them. */

@@ -11,7 +11,7 @@ import { CommandError, RefusedError, AdminClient } from '../../admin-client.ts'
 export interface AdminHost {
   readonly env: NodeJS.ProcessEnv
   readonly screen: Screen
-  readonly output: Writable
+  readonly output: Writable & { readonly fd?: number }
   /** Called before a command does anything. */
   begin(): void
   /** Calls `clean` when the process exits. */
