@@ -111,8 +111,10 @@ async function readOperation(
   const { parameters, bodies, mistakes, pathMistakes } = await readParameters(lists, reading)
   const spellings = spellingsOf(path, parameters)
   if (spellings === undefined) throw errorAt(node, 'each { needs a name and a matching }')
-  const responses = child(operation, 'responses')
   const isWrite = !READS.has(method)
+  const responses = isWrite
+    ? await attempt(() => references.followIfLocal(child(operation, 'responses')), ignored)
+    : undefined
   const common = {
     method,
     path,
@@ -121,7 +123,9 @@ async function readOperation(
     parameters,
     takesList:
       isWrite && (await attempt(() => takesList(operation, bodies, references), ignored)) === true,
-    changes: ['201', '202'].some((status) => child(responses, status).value !== undefined),
+    statuses: (['201', '202'] as const).filter(
+      (status) => responses !== undefined && Object.hasOwn(responses.value ?? {}, status),
+    ),
   }
   const operations = spellings.map((spelling) => ({ ...common, ...spelling }))
   const [mistake] = pathMistakes

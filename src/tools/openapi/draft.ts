@@ -75,12 +75,18 @@ export function draftRoutes(described: readonly Operation[]): Draft {
   const omitted: string[] = []
   for (const entry of entries) {
     const order = orderOf(entry)
+    const same = routes.get(order)
     if (!isExpressible(entry.segments)) omitted.push(...entry.operations.map(labelOf))
-    else if (!routes.has(order)) routes.set(order, entry)
+    else if (same === undefined) routes.set(order, entry)
+    else routes.set(order, { ...same, operations: [...same.operations, ...entry.operations] })
   }
   const sorted = [...routes]
     .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([, { patterns, ...route }]) => ({ ...route, segments: patterns }))
+    .map(([, { patterns, ...route }]) => ({
+      ...route,
+      segments: patterns,
+      notes: [...route.notes, ...settleNotes(route.operations)],
+    }))
   return { routes: withDoubts(sorted, operations), omitted }
 }
 
@@ -132,7 +138,8 @@ function orderOf({ segments }: Entry): string {
 
 function isExpressible(segments: readonly PathSegment[]): boolean {
   const texts = segments.map((one) => (isLiteral(one) ? one : `${one.before}x${one.after}`))
-  if (texts.some((text) => /[{}*\p{Cs}]/u.test(text))) return false
+  // U+FFFD stands for a character that was lost.
+  if (texts.some((text) => /[{}*\p{Cs}\ufffd]/u.test(text))) return false
   const path = readPath(`/${texts.map(encodeURIComponent).join('/')}`)
   return (
     'disputes' in path && path.disputes.length === 0 && !('error' in parsePath(patternOf(segments)))
@@ -342,6 +349,16 @@ function readNotes(operations: readonly Operation[], remedy: string): Note[] {
   return reads.length === 0
     ? []
     : [{ fact: `${someOf(reads)} may only read.`, question: `If so, ${remedy}.` }]
+}
+
+const SETTLE =
+  'If the API goes on working after that, set settle above the longest such work. If the 202 is final, set noSettleAfter: [202], which is unsafe if a timeout handler or a gateway can send it.'
+
+function settleNotes(operations: readonly Operation[]): Note[] {
+  const writes = operations.filter(({ statuses }) => statuses.includes('202')).map(labelOf)
+  return writes.length === 0
+    ? []
+    : [{ fact: `${someOf(writes)} can respond 202.`, question: SETTLE }]
 }
 
 function labelOf(operation: Operation): string {

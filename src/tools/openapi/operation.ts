@@ -18,8 +18,8 @@ export interface Operation {
   readonly parameters: readonly Parameter[]
   /** Whether the request body is an array. */
   readonly takesList: boolean
-  /** Whether it has a response that only a write gets: 201 or 202. */
-  readonly changes: boolean
+  /** Those of its responses that only a write gets. */
+  readonly statuses: readonly ('201' | '202')[]
 }
 
 /** The values of a path parameter. */

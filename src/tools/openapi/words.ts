@@ -124,7 +124,7 @@ const READING =
  * Whether the operation may only read. For a POST, that takes a leading verb such as `list`:
  * `reset_time_estimate`, `shopping_list` and `reset/count` are writes.
  */
-export function mayOnlyRead({ method, path, summary, changes }: Operation): boolean {
+export function mayOnlyRead({ method, path, summary, statuses }: Operation): boolean {
   if (method !== 'POST') return ['QUERY', 'SEARCH', 'PROPFIND', 'REPORT'].includes(method)
   const pieces = path.replace(/\{[^}]*\}|\.(?:json|xml)$/g, '').split(/[/.:#]/)
   const last = wordsOf(pieces.findLast((text) => text !== '') ?? '').filter(
@@ -133,7 +133,11 @@ export function mayOnlyRead({ method, path, summary, changes }: Operation): bool
   const said = wordsOf(summary)
   const writes = (word: string) =>
     isVerb(word) || isVerb(singular(word)) || /^(?:new|lock)$/.test(word)
-  if (changes || [...last, ...said].some(writes) || pieces.flatMap(wordsOf).some(isVerb))
+  if (
+    statuses.length > 0 ||
+    [...last, ...said].some(writes) ||
+    pieces.flatMap(wordsOf).some(isVerb)
+  )
     return false
   const [verb = ''] = last
   // POST /lists creates a list.

@@ -73,6 +73,9 @@ export const YAML = {
   maxTotalMergeKeys: 1_000_000,
 }
 
+/** The characters that YAML forbids. Prose has them after a wrong conversion from Windows-1252. */
+const UNPRINTABLE = /(?![\t\n\r\x85])[\p{Cc}\ufffe\uffff]/gu
+
 /**
  * Returns the documents, and the text that they were parsed from. That text may have been repaired,
  * but has the same line numbers as `text`.
@@ -83,7 +86,7 @@ export function loadYaml(text: string): { text: string; documents: unknown[] } {
     return { text, documents: loadAll(text, YAML) }
   } catch (error) {
     if (!(error instanceof YAMLException)) throw error
-    const strict = repairYaml(text)
+    const strict = repairYaml(text.replace(UNPRINTABLE, '\ufffd'))
     if (strict === text) throw error
     return { text: strict, documents: loadAll(strict, YAML) }
   }

@@ -7,6 +7,7 @@ import { routesOf } from '../../../src/cli/output/check.ts'
 import { draftYaml } from '../../../src/cli/output/draft.ts'
 import { loadConfig } from '../../../src/config/config.ts'
 import { coverageOf } from '../../../src/tools/openapi/coverage.ts'
+import { readDescription } from '../../../src/tools/openapi/description.ts'
 import { draftRoutes } from '../../../src/tools/openapi/draft.ts'
 import { CLI } from '../../support/built.ts'
 import { described, descriptionOf, saved } from './described.ts'
@@ -148,4 +149,34 @@ test('the draft for any mix of paths is valid, and fences every write without a 
     }
   })
   await fc.assert(property, { numRuns: 100 })
+})
+
+test('init asks about settle on each route with a write that responds 202', async (t) => {
+  const api = `openapi: 3.0.0
+x-later: { 202: }
+paths:
+  /builds/{id}: { put: { responses: { 201: {} } }, get: { responses: { 202: {} } } }
+  /jobs: { post: { responses: { '202': {} } } }
+  /jobs/{id}: { put: {} }
+  /jobs/{job}/start: { post: { responses: { 200: {}, 202: { $ref: '#/x-later' } } } }
+  /tasks/{id}: { delete: { responses: { $ref: '#/x-later' } } }
+`
+  const { operations } = await readDescription(await saved(t, { api }))
+  const text = draftYaml('', UPSTREAM, draftRoutes(operations))
+  assert.equal(
+    text.slice(text.indexOf('routes:')),
+    `routes:
+  - path: /builds/{id}/**
+  # REVIEW: POST /jobs can respond 202. If the API goes on working after that, set settle above the
+  # longest such work. If the 202 is final, set noSettleAfter: [202], which is unsafe if a timeout
+  # handler or a gateway can send it. This question is (1) in 2 more places.
+  - path: /jobs
+    methods: [POST]
+    declare: ['/jobs/{id}']
+  # See (1). POST /jobs/{job}/start can respond 202.
+  - path: /jobs/{id}/**
+  # See (1). DELETE /tasks/{id} can respond 202.
+  - path: /tasks/{id}/**
+`,
+  )
 })
