@@ -11,6 +11,7 @@ import { commandLine } from '../base/command.ts'
 import { asError } from '../base/errors.ts'
 import { waysAt, type Explanation } from '../base/explanation.ts'
 import { readRegularFile } from '../base/regular-file.ts'
+import { NOT_TEXT } from '../base/text-file.ts'
 import type { Config, Loaded } from '../config/config.ts'
 import { formatConfigError } from '../config/errors.ts'
 import { StartError } from '../server/errors.ts'
@@ -35,8 +36,8 @@ export class ConfigFile {
   /**
    * The text that was last compared with `#applied`, and the configuration or errors it yielded.
    */
-  #compared: { readonly text: string; readonly content: Config | string[] } | undefined
-  #lastRead: string | undefined
+  #compared: { readonly text: string | Error; readonly content: Config | string[] } | undefined
+  #lastRead: string | Error | undefined
   /** The text with which the last reload has failed. */
   #rejected: string | undefined
   #queue: Promise<unknown> = Promise.resolve()
@@ -107,7 +108,9 @@ export class ConfigFile {
 
   async #compare(file: string, { conditions }: Running): Promise<void> {
     // A file that cannot be read again, such as a pipe, has no other settings to apply.
-    const text = await readRegularFile(file).catch(() => undefined)
+    const text = await readRegularFile(file).catch((error: unknown) =>
+      error === NOT_TEXT ? NOT_TEXT : undefined,
+    )
     // A change counts only once two reads agree, because a file may be empty or incomplete while it
     // is being written.
     const isStable = text === this.#lastRead
@@ -119,7 +122,7 @@ export class ConfigFile {
     if (isDeepStrictEqual(this.#compared?.content, this.#applied)) conditions.clear('reloadFailed')
   }
 
-  #compareText(file: string, text: string, conditions: Conditions): void {
+  #compareText(file: string, text: string | Error, conditions: Conditions): void {
     const loaded = this.#load(text)
     const content = loaded.ok ? loaded.config : loaded.errors.map(formatConfigError)
     const previous = this.#compared?.content

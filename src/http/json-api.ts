@@ -58,7 +58,7 @@ function parseBody(request: FastifyRequest, bytes: Buffer): unknown {
     return invalid(SEND_JSON, 415)
   }
   try {
-    const text = decodeText(bytes)
+    const text = decodeText(bytes, { fatal: false })
     const value = JSON.parse(text) as { scope?: unknown } | null
     // Replacement characters do no harm in a holder's name, but could give two scopes the same
     // name.

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Conditions } from '../model/conditions.ts'
 import { codeOf } from '../base/errors.ts'
-import { readRegularFile } from '../base/regular-file.ts'
+import { readAsciiFile } from '../base/regular-file.ts'
 import { describePath, readFailure } from '../base/secrets.ts'
 import type { Config } from '../config/config.ts'
 import { hashKey, type ClientKeys } from '../http/permissions.ts'
@@ -59,7 +59,7 @@ export async function keyFileWarnings({ clients = [] }: Config): Promise<string[
 
 async function readKeyFile(path: string): Promise<KeyFile> {
   try {
-    return parseKeys(await readRegularFile(path))
+    return parseKeys(await readAsciiFile(path))
   } catch (error) {
     if (codeOf(error) === 'ENOENT') return { digests: [], error: 'does not exist' }
     return { error: readFailure(error) }

@@ -29,7 +29,7 @@ async function read(folder: string, name: string): Promise<StateFile[]> {
   const path = join(folder, name)
   try {
     const { mtimeMs } = await stat(path)
-    return [{ name, text: await readRegularFile(path), version: mtimeMs }]
+    return [{ name, text: await readRegularFile(path, { fatal: false }), version: mtimeMs }]
   } catch (error) {
     return isMissing(error) ? [] : [{ name, text: asError(error), version: undefined }]
   }

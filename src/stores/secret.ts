@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { codeOf } from '../base/errors.ts'
-import { readRegularFile } from '../base/regular-file.ts'
+import { readAsciiFile, readRegularFile } from '../base/regular-file.ts'
 import { describePath, readFailureAt } from '../base/secrets.ts'
 import { StoreError, UnreadableSettingError } from '../core/store/store.ts'
 
@@ -47,9 +47,13 @@ export function invalidSecret(folder: string, problem: string): StoreError {
 }
 
 /** Returns '' for a missing file. Strips trailing line breaks, which are usually accidental. */
-export async function readValue(folder: string, name: string): Promise<string> {
+export async function readValue(
+  folder: string,
+  name: string,
+  read = readRegularFile,
+): Promise<string> {
   try {
-    return (await readRegularFile(join(folder, name))).replace(/[\r\n]+$/, '')
+    return (await read(join(folder, name))).replace(/[\r\n]+$/, '')
   } catch (error) {
     if (codeOf(error) === 'ENOENT') return ''
     throw unreadable('store.secret', join(folder, name), error)
@@ -58,7 +62,7 @@ export async function readValue(folder: string, name: string): Promise<string> {
 
 /** Finds the TLS files in the folder. Those in `given` take precedence. */
 export async function findTlsFiles(folder: string, given: TlsFiles = {}): Promise<TlsFiles> {
-  const has = async (name: string) => (await readValue(folder, name)) !== ''
+  const has = async (name: string) => (await readValue(folder, name, readAsciiFile)) !== ''
   return {
     ...((await has('ca.crt')) && { ca: join(folder, 'ca.crt') }),
     ...((await has('tls.crt')) && { cert: join(folder, 'tls.crt'), key: join(folder, 'tls.key') }),

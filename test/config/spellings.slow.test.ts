@@ -40,10 +40,6 @@ describe('a file reads like a clean one', () => {
   const saved = {
     'as PowerShell writes it': utf16(`\ufeff${PLAIN.replaceAll('\n', '\r\n')}`),
     'in big-endian UTF-16': utf16(`\ufeff${PLAIN}`).swap16(),
-    'with a comment in Latin-1': Buffer.concat([
-      Buffer.from('# für\n', 'latin1'),
-      Buffer.from(PLAIN),
-    ]),
     'in UTF-8 with a byte order mark': `\ufeff${PLAIN}`,
     'with CR line ends': PLAIN.replaceAll('\n', '\r'),
     'with no-break spaces': PLAIN.replaceAll(' ', '\u00a0'),
@@ -171,6 +167,22 @@ test('UTF-16 without a byte order mark is refused, and the cause is named', () =
   assert.match(errorsOf(Buffer.from(PLAIN, 'utf16le')), /byte order mark; save it as UTF-8/)
 })
 
+test('bytes that are not valid in the encoding of the file are refused, and the cause is named', () => {
+  const settings = [
+    'routes: [{ path: /**, declare: [prüfung] }]',
+    'routes: [{ path: /a, scope: prüfung }]',
+    'routes: [/prüfung]',
+    'routes: [/a]\ndata: prüfung',
+  ]
+  for (const setting of settings) {
+    const text = UPSTREAM + setting
+    configOf(text)
+    const unpaired = Buffer.from(`\ufeff${text.replace('ü', '\ud800')}`, 'utf16le')
+    for (const bytes of [Buffer.from(text, 'latin1'), unpaired])
+      assert.match(errorsOf(bytes), /fencing.yaml cannot be read: .*save it as UTF-8/)
+  }
+})
+
 test('thousands of routes may merge one anchor', () => {
   const routes = Array.from({ length: 2000 }, (_, i) => `  - { <<: *slow, path: /a${i} }\n`)
   const { routes: read } = configOf(
@@ -199,6 +211,5 @@ test('a file past a limit is refused, and the limit is named', () => {
 
 test('a path that probably never matches gets a warning', () => {
   const warningsOf = (content: string | Buffer) => configWarnings(configOf(content)).join()
-  assert.match(warningsOf(Buffer.from(PLAIN, 'latin1')), /Save the file as UTF-8/)
   assert.match(warningsOf(`${PLAIN}  - path: /a/{a},/b/{b}`), /literal comma/)
 })

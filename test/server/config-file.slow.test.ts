@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { mkdir, readFile, rename, symlink, writeFile } from 'node:fs/promises'
+import { appendFile, mkdir, readFile, rename, symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -78,6 +78,13 @@ describe('a changed configuration file', { concurrency: true }, () => {
       if (!isUndone) program.child.kill('SIGHUP')
       await expectConditions(program)
     }
+  })
+
+  test('gives a warning with the cause if it was saved in another encoding', async (t) => {
+    const { program, warnings } = await startInPod(t)
+    await appendFile(program.file, '# für', 'latin1')
+    await until(() => warnings().length > 0)
+    assert.match(String(warnings()[0]?.['mistakes']), /save it as UTF-8/)
   })
 
   test('gives none for comments, or after a reload, but lists its errors', async (t) => {

@@ -1,10 +1,10 @@
 /** Reads the inputs given with `-f`, as kubectl does: files, directories and standard input. */
-import { isUtf8, transcode } from 'node:buffer'
+import { isUtf8 } from 'node:buffer'
 import { createReadStream, existsSync } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { codeOf, messageOf } from '../../base/errors.ts'
-import { encodingOf, NOT_TEXT } from '../../base/text-file.ts'
+import { decodeText, encodingOf, NOT_TEXT } from '../../base/text-file.ts'
 import { MAX_INPUT_BYTES } from '../../tools/kubernetes/text/limits.ts'
 import type { Input } from '../../tools/kubernetes/text/objects.ts'
 
@@ -63,11 +63,9 @@ async function readInto(buffer: Buffer, stream: AsyncIterable<Buffer>): Promise<
  * characters in their place.
  */
 function toUtf8(bytes: Buffer): Buffer {
-  const encoding = encodingOf(bytes)
-  if (encoding === 'utf-8' ? !isUtf8(bytes) || bytes.includes(0) : bytes.length % 2 === 1)
-    throw new Error(NOT_TEXT)
-  if (encoding === 'utf-16be') bytes.swap16()
-  const text = encoding === 'utf-8' ? bytes : transcode(bytes, 'utf16le', 'utf8')
+  // UTF-8 stays in its buffer, because a string would take several times the memory.
+  const text = encodingOf(bytes) === 'utf-8' ? bytes : Buffer.from(decodeText(bytes))
+  if (!isUtf8(text) || text.includes(0)) throw NOT_TEXT
   // YAML also allows lines that end with a carriage return alone.
   if (!text.includes('\n')) {
     for (let at = text.indexOf('\r'); at >= 0; at = text.indexOf('\r', at)) text.write('\n', at)

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
 import { codeOf, messageOf } from '../../base/errors.ts'
 import type { Conditions } from '../../model/conditions.ts'
-import { readRegularFile } from '../../base/regular-file.ts'
+import { readAsciiFile } from '../../base/regular-file.ts'
 import { describePath, readFailure } from '../../base/secrets.ts'
 
 /** The paths of PEM files, or their contents. The names are those of the settings. */
@@ -56,7 +56,7 @@ export async function readPem<F extends Pem>(files: F): Promise<F> {
   for (const setting of SETTINGS) {
     const path = files[setting]
     if (path === undefined) continue
-    contents[setting] = await readRegularFile(path).catch((error: unknown) => {
+    contents[setting] = await readAsciiFile(path).catch((error: unknown) => {
       throw new CertificateError(setting, path, whyUnread(error))
     })
   }

@@ -1,5 +1,5 @@
 import { createSecureContext, type ConnectionOptions } from 'node:tls'
-import { readRegularFile } from '../../base/regular-file.ts'
+import { readAsciiFile, readRegularFile } from '../../base/regular-file.ts'
 import { findTlsFiles, invalidSecret, readSetting, readValue, type TlsFiles } from '../secret.ts'
 import { StoreError } from '../../core/store/store.ts'
 
@@ -32,7 +32,10 @@ export interface Access {
 export async function readAccess(settings: EtcdSettings): Promise<Access> {
   const { endpoints = [], username = '', passwordFile, secret, tls = {} } = settings
   if (secret !== undefined) return readSecret(secret, tls)
-  const text = passwordFile === undefined ? '' : await read('passwordFile', passwordFile)
+  const text =
+    passwordFile === undefined
+      ? ''
+      : await readSetting('store.passwordFile', passwordFile, readRegularFile)
   return { endpoints, username, password: text.replace(/\r?\n$/, ''), tls: await readTls(tls) }
 }
 
@@ -73,11 +76,7 @@ async function readTls({ ca, cert, key, serverName }: TlsFiles): Promise<Connect
  * authorities.
  */
 async function readPem(setting: string, path: string): Promise<string> {
-  const text = await read(setting, path)
+  const text = await readSetting(`store.${setting}`, path, readAsciiFile)
   if (text.includes('-----BEGIN ')) return text
   throw new StoreError(`store.${setting} (${path}) is not a PEM file`)
-}
-
-function read(setting: string, path: string): Promise<string> {
-  return readSetting(`store.${setting}`, path, readRegularFile)
 }

@@ -7,7 +7,7 @@ import { readdir } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import tls from 'node:tls'
-import { readRegularFile } from '../../base/regular-file.ts'
+import { readAsciiFile } from '../../base/regular-file.ts'
 import { printablePath } from '../../base/secrets.ts'
 import type { ConnectionParameters } from '../../config/postgres-parameters.ts'
 import { readSetting } from '../secret.ts'
@@ -104,8 +104,8 @@ async function readClientCertificate(
   if (key === undefined)
     throw new StoreError(`the certificate ${printablePath(cert)} (sslcert) needs sslkey`)
   return {
-    cert: await readSetting(CERT, cert, readRegularFile),
-    key: await readSetting(KEY, key, readRegularFile),
+    cert: await readSetting(CERT, cert, readAsciiFile),
+    key: await readSetting(KEY, key, readAsciiFile),
     passphrase: parameters.sslpassword,
   }
 }
@@ -117,6 +117,6 @@ async function filesIn(setting: string, folder: string, pattern: RegExp): Promis
 
 function readAll(setting: string, files: readonly (string | undefined)[]): Promise<string[]> {
   return Promise.all(
-    files.flatMap((file) => (file ? [readSetting(setting, file, readRegularFile)] : [])),
+    files.flatMap((file) => (file ? [readSetting(setting, file, readAsciiFile)] : [])),
   )
 }

@@ -155,7 +155,7 @@ function readKey({ keyFile }: RunFlags, env: NodeJS.ProcessEnv): string | undefi
  */
 function firstKeyIn(file: string): string {
   try {
-    const lines = readTextFile(file, MAX_KEY_FILE_BYTES)
+    const lines = readTextFile(file, MAX_KEY_FILE_BYTES, { fatal: false })
       .split(/[\r\n]/)
       .map((line) => line.trim())
     return lines.find((line) => line !== '' && !line.startsWith('#')) ?? ''

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { createServer, type AddressInfo } from 'node:net'
 import { test } from 'node:test'
 import { readDescription } from '../../../src/tools/openapi/description.ts'
+import { draftRoutes } from '../../../src/tools/openapi/draft.ts'
 import { patternOf } from '../../../src/tools/openapi/resources.ts'
 import { described, saved } from './described.ts'
 
@@ -189,6 +190,39 @@ paths:
     callsIn(await saved(t, { api: `${api}    psot: {}` })),
     /api:\d+:\d+: .*psot/,
   )
+})
+
+test('prose may have control characters, and the escape of an apostrophe', async (t) => {
+  const proses = [
+    'it\x92s',
+    '\x93a\x94',
+    '|\n    a\x0c\x7f',
+    '"a\x1b"',
+    "'\x08'",
+    '\uffff',
+    `"it\\'s"`,
+  ]
+  for (const prose of proses) {
+    const api = `openapi: 3.0.0\ninfo:\n  title: ${prose}\npaths:\n  /a: { $ref: item }\n`
+    const item = `put:\n  summary: ${prose}\n`
+    assert.deepEqual(await callsIn(await saved(t, { api, item })), ['PUT /a'])
+  }
+  const json = '{"openapi": "3.0.0", "paths": {"/a": {"put": {"summary": "a\x0b"}}}}'
+  assert.deepEqual(await callsIn(await saved(t, { json })), ['PUT /a'])
+})
+
+test('a path with a control character gets no route that would never match', async (t) => {
+  const api = 'openapi: 3.0.0\npaths:\n  /a\x92b: { put: {} }\n'
+  const { operations } = await readDescription(await saved(t, { api }))
+  assert.deepEqual(draftRoutes(operations), { routes: [], omitted: ['PUT /a\ufffdb'] })
+})
+
+test('invalid bytes are refused with the cause, also behind a reference', async (t) => {
+  const paths = Buffer.from('{ /prüfung: { put: {} } }', 'latin1')
+  const api = Buffer.concat([Buffer.from('openapi: 3.0.0\npaths: '), paths])
+  await assert.rejects(callsIn(await saved(t, { api })), /api cannot be read: .*as UTF-8/)
+  const files = { api: 'openapi: 3.0.0\npaths: { $ref: paths }', paths }
+  await assert.rejects(callsIn(await saved(t, files)), /paths cannot be read: .*as UTF-8/)
 })
 
 test('a base path may be in the host', async (t) => {
