@@ -28,7 +28,11 @@ export const MAX_TIMEOUT_MS = 2 ** 31 - 1
 
 /** Unlike Node's own, this does not end at once if `ms` exceeds `MAX_TIMEOUT_MS`. */
 export function delay(ms: number): Promise<void> {
-  return new Promise((resolve) => monotonicClock.after(ms, resolve))
+  return sleep(monotonicClock, ms)
+}
+
+export function sleep(clock: Clock, ms: number): Promise<void> {
+  return new Promise((resolve) => clock.after(ms, resolve))
 }
 
 /** Whether `done` resolves within `ms`. */

@@ -172,3 +172,9 @@ function connectionOptions(values: readonly string[]): ReadonlySet<string> {
 export function mayRejectHost(status: number): boolean {
   return status === 400 || status === 403 || status === 421
 }
+
+/** The `wait` of a `Prefer` header (RFC 7240, 4.3), or Infinity. */
+export function parsePreferredWaitMs(prefer: string | readonly string[] = ''): number {
+  const [, seconds] = /(?:^|,)\s*wait\s*=\s*"?(\d+)/i.exec(String(prefer)) ?? []
+  return seconds === undefined ? Infinity : Number(seconds) * 1000
+}

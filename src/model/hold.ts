@@ -28,6 +28,8 @@ export interface Hold {
   readonly whenReleased: ((limitMs: number) => Promise<boolean>) | undefined
   readonly refusal: 'busy' | 'unavailable'
   readonly detail: string
+  /** How long the writes that it waits for are known to settle. */
+  readonly settlingMs?: number
 }
 
 /** Whether the proxy refuses its store, so that only an operator can end the hold. */

@@ -148,6 +148,7 @@ export class Holds {
       cause: drainCause === undefined ? 'unrecorded' : 'draining',
       refusal: 'busy',
       detail: drainCause === undefined ? UNRECORDED : DRAINING[drainCause],
+      settlingMs: renames.settlingMs,
       whenReleased: (limitMs) => renames.released(limitMs),
     }
   }
@@ -170,7 +171,8 @@ export class Holds {
     const route = subject.scope === undefined ? subject.labels.find(isDisputed) : undefined
     const isUnfenced = route !== undefined && this.isUnfencedElsewhere(route)
     const explain = isUnfenced ? explainUnfenced : explainDispute
-    return refuse('disputed', explain(replica.status.reportedSettlingMs))
+    const settlingMs = replica.status.reportedSettlingMs
+    return { ...refuse('disputed', explain(settlingMs)), settlingMs }
   }
 
   #mayDiffer({ scope }: Grant, isChanged: (route: string) => boolean, other: readonly Naming[]) {
@@ -197,10 +199,10 @@ export class Holds {
   }
 }
 
-/** Waits while `find` returns a hold that may end. Resolves to the hold that has not. */
+/** Waits while `find` returns a hold that a commit may end. Resolves to the hold that remains. */
 export async function awaitHolds(find: () => Hold | undefined): Promise<Hold | undefined> {
   for (let hold = find(); hold !== undefined; hold = find())
-    if ((await hold.whenReleased?.(Infinity)) !== true) return hold
+    if ((await hold.whenReleased?.(0)) !== true) return hold
   return undefined
 }
 

@@ -8,6 +8,8 @@ import type { HoldCause } from '../../model/hold.ts'
 export interface LeaseApiEvents {
   /** The response to an acquire was sent. */
   acquireEnded(request: FastifyRequest, status: number): void
+  /** An acquire has reached its client's own deadline. This replaces `acquireEnded` and `refused`. */
+  tried(request: FastifyRequest): void
   /** A request of any kind got an error response. */
   refused(request: FastifyRequest, status: number): void
   /** A request is not permitted. `refused` follows for the same request. */

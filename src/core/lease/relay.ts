@@ -137,6 +137,7 @@ export class Relay {
         'X-Request-Id': id,
         'Content-Type': 'application/json',
         traceparent: headers['traceparent'],
+        prefer: headers['prefer'],
         [RELAYED]: relayed,
         [CREDENTIALS]: signed,
       },

@@ -11,7 +11,7 @@ import { acquire, lookUp, release, renew, type ByLease, type ByScope } from './o
 import { RELAYED } from './relay.ts'
 import { sendLeaseError, sendLeaseProblem, refuseForbidden, refuseLate } from './responses.ts'
 import { ACQUIRE, LOOK_UP, RELEASE, RENEW, requestedScope, type AcquireBody } from './schemas.ts'
-import { quoteDurations } from './terms.ts'
+import { limitMsOf, quoteDurations } from './terms.ts'
 import { WaitingClients } from './waiting-clients.ts'
 
 export const MAX_BODY = 32 * 1024
@@ -26,10 +26,12 @@ export async function createLeaseRoutes(
   dependencies: LeaseEndpointDependencies,
   settings: () => LeaseEndpointSettings,
 ): Promise<LeaseRoutes> {
-  const { log, events } = dependencies
+  const { leases, log, events } = dependencies
   const { prefix } = settings()
   const waiting = new WaitingClients(dependencies)
   const ids = new WeakMap<IncomingMessage, string>()
+  /** The acquires that were refused at their client's own deadline. */
+  const tries = new WeakSet<FastifyRequest>()
   let take: (req: IncomingMessage, res: ServerResponse) => void = () => undefined
   const app = fastify({
     logger: false,
@@ -62,11 +64,20 @@ export async function createLeaseRoutes(
     refuseLate(request, reply, settings().clientTimeoutMs)
     done()
   })
+  app.addHook('onSend', (request, reply, body, done) => {
+    // If the leader is another replica, only the body tells its 503s apart.
+    const isBusy = reply.statusCode === 503 && String(body).includes('problem:lease-busy"')
+    if (isBusy && limitMsOf(request) < leases.takeoverTimeoutMs) tries.add(request)
+    done()
+  })
   app.addHook('onResponse', (request, reply, done) => {
-    if (request.routeOptions.schema === ACQUIRE) events.acquireEnded(request, reply.statusCode)
-    // A declined request goes to the next leader, so its client is not refused.
-    if (reply.statusCode >= 400 && !reply.hasHeader(RELAYED))
-      events.refused(request, reply.statusCode)
+    const { statusCode } = reply
+    if (tries.has(request)) events.tried(request)
+    else {
+      if (request.routeOptions.schema === ACQUIRE) events.acquireEnded(request, statusCode)
+      // A declined request goes to the next leader, so its client is not refused.
+      if (statusCode >= 400 && !reply.hasHeader(RELAYED)) events.refused(request, statusCode)
+    }
     done()
   })
   acceptJson(app, log)

@@ -1,5 +1,7 @@
 /** Validates the parts of a lease request that its JSON schema cannot check. */
+import type { FastifyRequest } from 'fastify'
 import { formatDuration, parseDuration } from '../../base/duration.ts'
+import { parsePreferredWaitMs } from '../../http/headers.ts'
 import { MAX_SCOPE_BYTES } from '../routing/scope.ts'
 import type { LeaseEndpointSettings } from './dependencies.ts'
 import type { AcquireBody, RenewBody } from './schemas.ts'
@@ -35,6 +37,12 @@ export function termsOf(
     return { error }
   }
   return { scope, holder, ttlMs, waitMs, retrySecret: body.retrySecret ?? undefined }
+}
+
+/** How long a valid acquire is willing to wait for older writes. Infinity without `Prefer: wait`. */
+export function limitMsOf({ headers, body }: FastifyRequest): number {
+  const waitMs = parseDuration((body as AcquireBody).wait ?? '0s') ?? 0
+  return Math.max(parsePreferredWaitMs(headers['prefer']), waitMs)
 }
 
 /** The TTL that a request asks for, in ms. */

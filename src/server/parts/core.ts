@@ -143,7 +143,7 @@ export function createLeasing(core: Core, telemetry: Telemetry) {
   const events = reportLeaseApi({ ...telemetry, scopes })
   const relay = core.isShared ? new Relay(replica, events, seals) : undefined
   const endpoint = createLeaseEndpoint(
-    { clients, log, events, leases, scopes, holds, seals, relay },
+    { clients, clock, log, events, leases, scopes, holds, seals, relay },
     () => settings.current.leaseEndpoint ?? atStart,
   )
   return { leases, relay, endpoint }

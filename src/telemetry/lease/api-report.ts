@@ -30,6 +30,16 @@ export function reportLeaseApi(dependencies: Dependencies): LeaseApiEvents {
   return {
     acquireEnded: (request, status) => recordAcquire(dependencies, request, status),
     refused: (request, status) => reportRefusal(dependencies, request, status),
+    // Like a held lease, this is normal.
+    tried(request) {
+      const { id: requestId, method, raw, body } = request
+      recordAcquire(dependencies, request, 409)
+      refusals.info(
+        { event: 'lease_refused', result: '503', requestId, method, scope: (body as AcquireBody).scope },
+        'a lease was refused, because its client would not wait any longer for older writes',
+        () => clients.of(raw),
+      )
+    },
     forbidden({ id: requestId, method, raw }, scope, reason) {
       refusals.warn(
         { event: 'lease_refused', result: '403', requestId, method, scope, reason },

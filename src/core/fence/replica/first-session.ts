@@ -1,4 +1,4 @@
-import type { Clock } from '../../../base/clock.ts'
+import { sleep, type Clock } from '../../../base/clock.ts'
 import type { ReplicaStatus } from './status.ts'
 
 /** How long requests wait for the first session, counted from the opening of the port. */
@@ -43,7 +43,7 @@ export class FirstSession {
   /** Resolves to whether the session has opened in time, or `isRefused` says that it will not. */
   async whenOpened(isRefused: () => boolean): Promise<boolean> {
     while (this.isAwaited && !isRefused())
-      await new Promise<void>((resolve) => this.#clock.after(POLL_MS, resolve))
+      await sleep(this.#clock, POLL_MS)
     return this.#status.hasBegun || isRefused()
   }
 }
