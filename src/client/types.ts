@@ -7,8 +7,8 @@ export interface ClientOptions {
   /** The token header: `token.header` of the sidecar. Default: `Fencing-Token`. */
   readonly tokenHeader?: string | undefined
   /**
-   * The sidecar's `fence.takeoverTimeout`. A request for a lease may wait this long for older
-   * writes to end, even without a `wait`. Default: `190s`.
+   * How long an acquisition may wait for older writes, in all its requests and scopes, unless its
+   * `wait` is longer. `0s` tries once. Default: the sidecar's `fence.takeoverTimeout`, up to `190s`.
    */
   readonly takeoverTimeout?: string | undefined
   /**

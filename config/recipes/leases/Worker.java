@@ -6,6 +6,9 @@
 // with lease.newRequest and lease.send. Other work learns of a loss from lease.check() or lease.onLost(). Each
 // response is held in memory. A release waits for only 3 seconds, and the lease then expires.
 //
+// To skip a scope whose older writes have not ended, pass Duration.ZERO as the takeoverTimeout, and catch
+// Lease.BlockedException. The other causes are HeldException, LostException and UnreachableException.
+//
 // Keep the two system properties that the example sets, or Java repeats a read whose connection breaks. They apply to
 // every HttpClient in the program: others then return a redirect instead of following it, and a login with an
 // Authenticator fails with "Too many retries".
@@ -118,6 +121,33 @@ class Worker {
 
 /** Holds a scope until it is closed, and is renewed in the background. Threads may share it. */
 final class Lease implements AutoCloseable {
+  /** Means that another worker holds the scope. */
+  public static final class HeldException extends IOException {
+    private static final long serialVersionUID = 1;
+
+    HeldException(String response) {
+      super("no lease: " + response);
+    }
+  }
+
+  /** Means that older writes of the scope have not ended in time. */
+  public static final class BlockedException extends IOException {
+    private static final long serialVersionUID = 1;
+
+    BlockedException(String response) {
+      super("no lease: " + response);
+    }
+  }
+
+  /** Means that the proxy has not responded, or cannot grant leases at the moment. */
+  public static final class UnreachableException extends IOException {
+    private static final long serialVersionUID = 1;
+
+    UnreachableException(IOException cause) {
+      super("no lease: no usable response", cause);
+    }
+  }
+
   /** Means that the work must stop. */
   public static final class LostException extends IOException {
     private static final long serialVersionUID = 1;
@@ -131,8 +161,10 @@ final class Lease implements AutoCloseable {
   private static final Duration RETRY_PAUSE = Duration.ofMillis(500);
   private static final Duration RELEASE_TIMEOUT = Duration.ofSeconds(3);
   private static final Duration REQUEST_TIMEOUT = Duration.ofSeconds(60);
-  // A grant waits for older writes, so keep this above the proxy's fence.takeoverTimeout.
+  // Without a takeoverTimeout, a grant may take the proxy's default fence.takeoverTimeout.
   private static final Duration GRANT_TIMEOUT = Duration.ofSeconds(200);
+  // With one, the proxy gets this much longer to respond.
+  private static final Duration AFTER_TAKEOVER_TIMEOUT = Duration.ofSeconds(3);
   private static final Duration DEADLINE_CHECK_INTERVAL = Duration.ofSeconds(1);
   private static final Map<String, Integer> MILLIS_PER_UNIT =
       Map.of("ms", 1, "s", 1_000, "m", 60_000, "h", 3_600_000);
@@ -170,9 +202,25 @@ final class Lease implements AutoCloseable {
   /** Leases a scope from a proxy that has {@code clients}. A null key means no key. */
   public static Lease acquire(URI proxy, String scope, Duration ttl, Duration wait, String key)
       throws IOException, InterruptedException {
+    return acquire(proxy, scope, ttl, wait, key, null, null);
+  }
+
+  /**
+   * Leases a scope under the name {@code holder}, which others see. {@code takeoverTimeout} limits
+   * the wait for older writes, unless {@code wait} is longer. The last three arguments may be null.
+   */
+  public static Lease acquire(
+      URI proxy,
+      String scope,
+      Duration ttl,
+      Duration wait,
+      String key,
+      String holder,
+      Duration takeoverTimeout)
+      throws IOException, InterruptedException {
     var lease = new Lease(proxy, scope, ttl, key == null ? null : checkedKey(key));
     try {
-      lease.start(wait);
+      lease.start(lease.awaitGrant(holder, wait, takeoverTimeout));
       return lease;
     } catch (IOException | InterruptedException e) {
       lease.close();
@@ -298,8 +346,10 @@ final class Lease implements AutoCloseable {
     }
   }
 
-  private void start(Duration wait) throws IOException, InterruptedException {
-    var response = awaitGrant(wait);
+  private void start(HttpResponse<String> response) throws IOException, InterruptedException {
+    if (response.statusCode() == 409) {
+      throw new HeldException("409 " + response.body());
+    }
     if (response.statusCode() != 201) {
       throw new IOException("no lease: " + response.statusCode() + " " + response.body());
     }
@@ -313,24 +363,50 @@ final class Lease implements AutoCloseable {
     background.submit(this::watchDeadline);
   }
 
-  private HttpResponse<String> awaitGrant(Duration wait) throws IOException, InterruptedException {
+  private HttpResponse<String> awaitGrant(String holder, Duration wait, Duration takeoverTimeout)
+      throws IOException, InterruptedException {
     long giveUp = System.nanoTime() + wait.toNanos();
+    long takeoverEnd = System.nanoTime() + (takeoverTimeout == null ? 0 : takeoverTimeout.toNanos());
+    var name = holder == null ? "null" : jsonString(holder);
     while (true) {
       var rest = timeUntil(giveUp);
       // If the response is lost, the retrySecret gets the next attempt the same lease.
       var terms =
           String.format(
-              "{\"scope\": %s, \"ttl\": \"%sms\", \"wait\": \"%sms\", \"retrySecret\": \"%s\"}",
-              jsonString(scope), ttl.toMillis(), rest.toMillis(), id);
+              "{\"scope\": %s, \"holder\": %s, \"ttl\": \"%sms\", \"wait\": \"%sms\", \"retrySecret\": \"%s\"}",
+              jsonString(scope), name, ttl.toMillis(), rest.toMillis(), id);
+      var request = leaseRequest("POST", "", terms);
+      var timeout = rest.plus(GRANT_TIMEOUT);
+      if (takeoverTimeout != null) {
+        long limit = Math.round(timeUntil(takeoverEnd).toMillis() / 1000.0);
+        request.header("Prefer", "wait=" + limit);
+        timeout = AFTER_TAKEOVER_TIMEOUT.plusMillis(Math.max(rest.toMillis(), limit * 1000));
+      }
       try {
-        return call("POST", "", terms, rest.plus(GRANT_TIMEOUT));
+        return call(request, timeout);
       } catch (IOException e) {
-        if (timeUntil(giveUp).isZero()) {
-          throw new IOException("no lease: no usable response", e);
+        var failure = refusalOf(e);
+        // The proxy may end its wait for older writes before the takeoverTimeout.
+        boolean isEarly =
+            failure instanceof BlockedException && timeUntil(takeoverEnd).compareTo(RETRY_PAUSE) > 0;
+        if (timeUntil(giveUp).isZero() && !isEarly) {
+          throw failure;
         }
       }
       sleep(RETRY_PAUSE);
     }
+  }
+
+  /** Classifies an exception of {@link #call}. */
+  private static IOException refusalOf(IOException e) {
+    var message = String.valueOf(e.getMessage());
+    if (message.contains("problem:lease-busy")) {
+      return new BlockedException(message);
+    }
+    // With lease-full, many others wait for the holder.
+    return message.contains("problem:lease-full")
+        ? new HeldException(message)
+        : new UnreachableException(e);
   }
 
   /** Tries until a renewal succeeds, or the lease is lost. */
@@ -339,7 +415,7 @@ final class Lease implements AutoCloseable {
       check();
       long sent = System.nanoTime();
       try {
-        var response = call("POST", "/" + id + "/renew", "", ttl.dividedBy(4));
+        var response = call(leaseRequest("POST", "/" + id + "/renew", ""), ttl.dividedBy(4));
         if (response.statusCode() == 200) {
           // After a crash of the proxy, this can be less than the requested TTL.
           ttl = ttlOf(response.body());
@@ -374,7 +450,8 @@ final class Lease implements AutoCloseable {
   private void release(long giveUp) throws InterruptedException {
     while (!timeUntil(giveUp).isZero()) {
       try {
-        call("DELETE", "/" + id + "?scope=" + percentEncode(scope), "", RELEASE_TIMEOUT);
+        var path = "/" + id + "?scope=" + percentEncode(scope);
+        call(leaseRequest("DELETE", path, ""), RELEASE_TIMEOUT);
         return;
       } catch (IOException e) {
         sleep(RETRY_PAUSE);
@@ -382,16 +459,16 @@ final class Lease implements AutoCloseable {
     }
   }
 
+  private HttpRequest.Builder leaseRequest(String method, String path, String json) {
+    return withKey(HttpRequest.newBuilder(uriOf(LEASES + path)))
+        .method(method, BodyPublishers.ofString(json))
+        .header("Content-Type", "application/json");
+  }
+
   /** Calls the lease API. Throws an IOException if a retry may succeed. */
-  private HttpResponse<String> call(String method, String path, String json, Duration timeout)
+  private HttpResponse<String> call(HttpRequest.Builder request, Duration timeout)
       throws IOException, InterruptedException {
-    var request =
-        withKey(HttpRequest.newBuilder(uriOf(LEASES + path)))
-            .method(method, BodyPublishers.ofString(json))
-            .header("Content-Type", "application/json")
-            .timeout(timeout)
-            .build();
-    var response = HTTP.send(request, BodyHandlers.ofString());
+    var response = HTTP.send(request.timeout(timeout).build(), BodyHandlers.ofString());
     int status = response.statusCode();
     if (status >= 500 || status == 408 || status == 429) {
       throw new IOException(status + " " + response.body());
@@ -443,7 +520,7 @@ final class Lease implements AutoCloseable {
     return URLEncoder.encode(text, UTF_8).replace("+", "%20");
   }
 
-  /** Enough for a scope, which has no control characters. */
+  /** Enough for a scope and a holder, which have no control characters. */
   private static String jsonString(String text) {
     return "\"" + text.replace("\\", "\\\\").replace("\"", "\\\"") + "\"";
   }

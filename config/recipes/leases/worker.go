@@ -6,6 +6,9 @@
 // requests with lease.NewRequest and lease.Do. Other work learns of a loss from lease.Err() or lease.Context(). A
 // release waits for only 3 seconds, and the lease then expires.
 //
+// To skip a scope whose older writes have not ended, pass WithTakeoverTimeout(0), and test for ErrLeaseBlocked with
+// errors.Is. The other causes are ErrLeaseHeld, ErrLeaseLost and ErrUnreachable.
+//
 // An *os.File, or another file of up to 1 MiB, is sent from its position, with its length, and again after a restart
 // of the proxy. Do closes it, so open it again for each part. Any other file is a stream, so pass a large one from
 // embed.FS as a *bytes.Reader. A stream is sent only once, and chunked unless you give its length. Some APIs, such as
@@ -48,15 +51,26 @@ const (
 	leasesPath     = "/_fencing/leases"
 	retryPause     = 500 * time.Millisecond
 	releaseTimeout = 3 * time.Second
-	// A grant waits for older writes, so keep this above the proxy's fence.takeoverTimeout.
+	// Without WithTakeoverTimeout, a grant may take the proxy's default fence.takeoverTimeout.
 	grantTimeout = 200 * time.Second
+	// With it, the proxy gets this much longer to respond.
+	afterTakeoverTimeout = 3 * time.Second
 
 	deadlineCheckInterval = time.Second
 	maxBytesInMemory      = 1 << 20
 )
 
-// ErrLeaseLost means that the work must stop. Test for it with errors.Is.
-var ErrLeaseLost = errors.New("the lease is lost")
+// Test for these errors with errors.Is.
+var (
+	// ErrLeaseHeld means that another worker holds the scope.
+	ErrLeaseHeld = errors.New("the scope is held")
+	// ErrLeaseBlocked means that older writes of the scope have not ended in time.
+	ErrLeaseBlocked = errors.New("the scope is blocked")
+	// ErrLeaseLost means that the work must stop.
+	ErrLeaseLost = errors.New("the lease is lost")
+	// ErrUnreachable means that the proxy has not responded, or cannot grant leases at the moment.
+	ErrUnreachable = errors.New("no usable response")
+)
 
 // transport is used without an http.Client, which would follow redirects. Keep-alive and HTTP/2
 // are off, because with either, net/http repeats some failed requests by itself.
@@ -76,20 +90,38 @@ type Lease struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
+	holder      string
+	takeoverEnd time.Time // zero without WithTakeoverTimeout
+
 	mu       sync.Mutex
 	deadline time.Time
 	loss     error
 }
 
+// An Option changes how a lease is acquired.
+type Option func(*Lease)
+
+// WithHolder sets the name that others see.
+func WithHolder(name string) Option {
+	return func(l *Lease) { l.holder = name }
+}
+
+// WithTakeoverTimeout limits the wait for older writes, unless the wait for the lease is longer.
+func WithTakeoverTimeout(timeout time.Duration) Option {
+	return func(l *Lease) { l.takeoverEnd = time.Now().Add(timeout) }
+}
+
 // Acquire leases scope. It waits up to wait for another holder, or for a proxy that is down.
 // Canceling ctx ends the wait, and later the renewals. The caller must call Release.
-func Acquire(ctx context.Context, proxy, scope string, ttl, wait time.Duration) (*Lease, error) {
-	return AcquireWithKey(ctx, proxy, scope, ttl, wait, "")
+func Acquire(
+	ctx context.Context, proxy, scope string, ttl, wait time.Duration, options ...Option,
+) (*Lease, error) {
+	return AcquireWithKey(ctx, proxy, scope, ttl, wait, "", options...)
 }
 
 // AcquireWithKey is Acquire for a proxy that has `clients`. An empty key means no key.
 func AcquireWithKey(
-	ctx context.Context, proxy, scope string, ttl, wait time.Duration, key string,
+	ctx context.Context, proxy, scope string, ttl, wait time.Duration, key string, options ...Option,
 ) (*Lease, error) {
 	key = strings.TrimSpace(key)
 	// The error of net/http for an invalid header can quote the key.
@@ -106,6 +138,9 @@ func AcquireWithKey(
 		key:   key,
 		ttl:   ttl,
 		id:    hex.EncodeToString(secret),
+	}
+	for _, option := range options {
+		option(l)
 	}
 	l.ctx, l.cancel = context.WithCancel(ctx)
 	if err := l.awaitGrant(wait); err != nil {
@@ -214,7 +249,7 @@ func (l *Lease) Release() {
 	defer cancel()
 	path := "/" + l.id + "?scope=" + url.QueryEscape(l.scope)
 	for {
-		_, _, err := l.call(ctx, http.MethodDelete, path, nil, releaseTimeout)
+		_, _, err := l.call(ctx, http.MethodDelete, path, nil, nil, releaseTimeout)
 		if err == nil || !sleep(ctx, retryPause) {
 			return
 		}
@@ -253,26 +288,34 @@ func notForwarded(resp *http.Response, err error) bool {
 func (l *Lease) awaitGrant(wait time.Duration) error {
 	giveUp := time.Now().Add(wait)
 	for {
-		rest := time.Until(giveUp)
-		if rest < 0 {
-			rest = 0
-		}
-		terms, err := json.Marshal(map[string]string{
+		rest := timeLeft(giveUp)
+		terms := map[string]string{
 			"scope": l.scope,
 			"ttl":   fmt.Sprintf("%dms", l.ttl.Milliseconds()),
 			"wait":  fmt.Sprintf("%dms", rest.Milliseconds()),
 			// If the response is lost, the next attempt gets the same lease.
 			"retrySecret": l.id,
-		})
+		}
+		if l.holder != "" {
+			terms["holder"] = l.holder
+		}
+		encoded, err := json.Marshal(terms)
 		if err != nil {
 			return err
 		}
-		status, body, err := l.call(l.ctx, http.MethodPost, "", terms, rest+grantTimeout)
+		header, timeout := l.grantLimits(rest)
+		status, body, err := l.call(l.ctx, http.MethodPost, "", header, encoded, timeout)
 		if err == nil {
 			return l.readGrant(status, body)
 		}
-		if time.Now().After(giveUp) {
-			return fmt.Errorf("no usable response: %w", err)
+		if l.ctx.Err() != nil {
+			return l.ctx.Err()
+		}
+		cause := causeOf(err)
+		// The proxy may end its wait for older writes before the takeover timeout.
+		isEarly := cause == ErrLeaseBlocked && timeLeft(l.takeoverEnd) > retryPause
+		if time.Now().After(giveUp) && !isEarly {
+			return grantError{cause, err}
 		}
 		if !sleep(l.ctx, retryPause) {
 			return l.ctx.Err()
@@ -280,7 +323,48 @@ func (l *Lease) awaitGrant(wait time.Duration) error {
 	}
 }
 
+// grantLimits returns the header and the timeout of a request that may queue for wait.
+func (l *Lease) grantLimits(wait time.Duration) (http.Header, time.Duration) {
+	if l.takeoverEnd.IsZero() {
+		return nil, wait + grantTimeout
+	}
+	limit := timeLeft(l.takeoverEnd).Round(time.Second)
+	if wait < limit {
+		wait = limit
+	}
+	return http.Header{"Prefer": {fmt.Sprintf("wait=%d", limit/time.Second)}}, wait + afterTakeoverTimeout
+}
+
+// causeOf classifies an error of call.
+func causeOf(err error) error {
+	switch {
+	case strings.Contains(err.Error(), "problem:lease-busy"):
+		return ErrLeaseBlocked
+	case strings.Contains(err.Error(), "problem:lease-full"): // many others wait for the holder
+		return ErrLeaseHeld
+	default:
+		return ErrUnreachable
+	}
+}
+
+// A grantError matches both its cause and the error that it wraps.
+type grantError struct{ cause, err error }
+
+func (e grantError) Error() string        { return e.cause.Error() + ": " + e.err.Error() }
+func (e grantError) Is(target error) bool { return target == e.cause }
+func (e grantError) Unwrap() error        { return e.err }
+
+func timeLeft(end time.Time) time.Duration {
+	if rest := time.Until(end); rest > 0 {
+		return rest
+	}
+	return 0
+}
+
 func (l *Lease) readGrant(status int, body []byte) error {
+	if status == http.StatusConflict {
+		return fmt.Errorf("%w: %d %s", ErrLeaseHeld, status, body)
+	}
 	if status != http.StatusCreated {
 		return fmt.Errorf("%d %s", status, body)
 	}
@@ -296,7 +380,7 @@ func (l *Lease) readGrant(status int, body []byte) error {
 func (l *Lease) renew() {
 	for l.Err() == nil {
 		sent := time.Now()
-		status, body, err := l.call(l.ctx, http.MethodPost, "/"+l.id+"/renew", nil, l.ttl/4)
+		status, body, err := l.call(l.ctx, http.MethodPost, "/"+l.id+"/renew", nil, nil, l.ttl/4)
 		ttl, hasTTL := ttlOf(body)
 		switch {
 		case err == nil && status == http.StatusOK && hasTTL:
@@ -370,7 +454,7 @@ func (l *Lease) lossOr(err error) error {
 
 // call sends a request to the lease API. It returns an error if a retry may succeed.
 func (l *Lease) call(
-	ctx context.Context, method, path string, terms []byte, timeout time.Duration,
+	ctx context.Context, method, path string, header http.Header, terms []byte, timeout time.Duration,
 ) (status int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -378,6 +462,9 @@ func (l *Lease) call(
 	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(terms))
 	if err != nil {
 		return 0, nil, err
+	}
+	if header != nil {
+		req.Header = header
 	}
 	req.Header.Set("Content-Type", "application/json")
 	l.addKey(req)

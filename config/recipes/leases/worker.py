@@ -7,6 +7,9 @@ lease is lost. Other work learns of a loss from lease.check(), or from the event
 `clients`, pass key=.... Each response is held in memory. A release waits for only 3 seconds, and the lease then
 expires.
 
+To skip a scope whose older writes have not ended, pass takeover_timeout=0, and catch LeaseBlockedError. The other
+subclasses of LeaseError are LeaseHeldError, LeaseLostError and LeaseUnreachableError.
+
 Uploads:
 - An open file is sent from its position, with its length, and again after a restart of the proxy. A file in text mode
   is sent in its encoding, with the newlines that read() returns, so open it with "rb" to send the exact bytes.
@@ -43,8 +46,10 @@ from urllib.parse import quote, urlsplit
 LEASES = "/_fencing/leases"
 RETRY_PAUSE = 0.5
 RELEASE_TIMEOUT = 3
-# A grant waits for older writes, so keep this above the proxy's fence.takeoverTimeout.
+# Without a takeover_timeout, a grant may take the proxy's default fence.takeoverTimeout.
 GRANT_TIMEOUT = 200
+# With one, the proxy gets this much longer to respond.
+AFTER_TAKEOVER_TIMEOUT = 3
 DEADLINE_CHECK_INTERVAL = 1
 MAX_BYTES_IN_MEMORY = 1 << 20
 BLOCK_SIZE = 8192
@@ -53,6 +58,22 @@ NETWORK_ERRORS = (OSError, http.client.HTTPException)
 
 class LeaseError(Exception):
     """The lease was not granted, or is lost."""
+
+
+class LeaseHeldError(LeaseError):
+    """Another worker holds the scope."""
+
+
+class LeaseBlockedError(LeaseError):
+    """Older writes of the scope have not ended in time."""
+
+
+class LeaseLostError(LeaseError):
+    """The lease has ended, so the work must stop."""
+
+
+class LeaseUnreachableError(LeaseError):
+    """The proxy has not responded, or cannot grant leases at the moment."""
 
 
 class Response(NamedTuple):
@@ -66,10 +87,11 @@ class Lease:
 
     Entering waits up to `wait` for another holder, or for a proxy that is down.
     The event `lost` is set as soon as the lease ends. All times are in seconds.
-    `key` is this worker's key, if the proxy has `clients`.
+    `key` is this worker's key, if the proxy has `clients`, and `holder` is the name that others see.
+    `takeover_timeout` limits the wait for older writes, unless `wait` is longer.
     """
 
-    def __init__(self, proxy, scope, *, ttl=15, wait=0, key=None):
+    def __init__(self, proxy, scope, *, ttl=15, wait=0, key=None, holder=None, takeover_timeout=None):
         self._proxy = urlsplit(proxy.rstrip("/"))
         if self._proxy.scheme not in ("http", "https"):
             raise ValueError("proxy must be an http or https URL")
@@ -77,6 +99,8 @@ class Lease:
         self.lost = threading.Event()
         self._ttl = ttl
         self._wait = wait
+        self._holder = holder
+        self._takeover_timeout = takeover_timeout
         self._key_header = _key_header(key)
         # Until the grant, the request's retrySecret stands in for the lease's id.
         self._id = secrets.token_hex(16)
@@ -102,11 +126,11 @@ class Lease:
         self._release()
 
     def check(self):
-        """Raise LeaseError if the lease is lost. Call this before each step of work."""
+        """Raise LeaseLostError if the lease is lost. Call this before each step of work."""
         if self._remaining() <= 0:
             self._lose("it was not renewed in time")
         if self.lost.is_set():
-            raise LeaseError(f"the lease is lost: {self._reason}")
+            raise LeaseLostError(f"the lease is lost: {self._reason}")
 
     def request(self, method, path, body=None, headers=None, timeout=60):
         """Send a request with the token, and return its Response, even a redirect.
@@ -180,24 +204,35 @@ class Lease:
 
     def _acquire(self):
         give_up = time.monotonic() + self._wait
+        takeover_end = time.monotonic() + (self._takeover_timeout or 0)
         while True:
             wait = max(0, give_up - time.monotonic())
+            timeout, prefer = wait + GRANT_TIMEOUT, {}
+            if self._takeover_timeout is not None:
+                limit = max(0, round(takeover_end - time.monotonic()))
+                timeout = max(wait, limit) + AFTER_TAKEOVER_TIMEOUT
+                prefer = {"Prefer": f"wait={limit}"}
             terms = {
                 "scope": self.scope,
+                "holder": self._holder,
                 "ttl": f"{self._ttl * 1000:.0f}ms",
                 "wait": f"{wait * 1000:.0f}ms",
                 # If the response is lost, the next attempt gets the same lease.
                 "retrySecret": self._id,
             }
             try:
-                response = self._call("POST", "", wait + GRANT_TIMEOUT, terms)
+                response = self._call("POST", "", timeout, terms, prefer)
                 break
             except NETWORK_ERRORS as error:
-                if time.monotonic() >= give_up:
-                    raise LeaseError(f"no lease: no usable response: {error}") from error
+                failure = _refusal(str(error))
+                # The proxy may end its wait for older writes before the takeover_timeout.
+                is_early = time.monotonic() + RETRY_PAUSE < takeover_end
+                if time.monotonic() >= give_up and not (is_early and type(failure) is LeaseBlockedError):
+                    raise failure from error
             time.sleep(RETRY_PAUSE)
         if response.status != 201:
-            raise LeaseError(f"no lease: {_describe(response)}")
+            kind = LeaseHeldError if response.status == 409 else LeaseError
+            raise kind(f"no lease: {_describe(response)}")
         grant = json.loads(response.body)
         self._id, self._token = grant["lease"], grant["token"]
 
@@ -254,11 +289,11 @@ class Lease:
             except NETWORK_ERRORS:
                 time.sleep(RETRY_PAUSE)
 
-    def _call(self, method, path, timeout, terms=None):
+    def _call(self, method, path, timeout, terms=None, headers=None):
         """Call the lease API. Raise one of NETWORK_ERRORS if a retry may succeed."""
         path = self._proxy.path + LEASES + path
         body = json.dumps(terms or {})
-        headers = {"Content-Type": "application/json", **self._key_header}
+        headers = {"Content-Type": "application/json", **self._key_header, **(headers or {})}
         with closing(_connect(self._proxy, timeout)) as connection:
             response = _exchange(connection, method, path, body, headers)
         if response.status >= 500 or response.status in (408, 429):
@@ -286,6 +321,15 @@ def _exchange(connection, method, path, body, headers):
 
 def _describe(response):
     return f"{response.status} {response.body.decode(errors='replace').strip()}"
+
+
+def _refusal(description):
+    """Return the error for a request for a lease that may succeed later."""
+    if "problem:lease-busy" in description:
+        return LeaseBlockedError(f"no lease: {description}")
+    if "problem:lease-full" in description:  # many others wait for the holder
+        return LeaseHeldError(f"no lease: {description}")
+    return LeaseUnreachableError(f"no lease: no usable response: {description}")
 
 
 def _ttl_of(response):

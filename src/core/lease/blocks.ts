@@ -39,11 +39,17 @@ export async function outwaitHolds(
 export function findBlock({ holds, leases }: LeaseEndpointDependencies, scope: string) {
   const hold = holds.of({ scope })
   if (hold !== undefined && isBlock(hold))
-    return { detail: hold.detail.replace(ADVICE_FOR_WRITES, ''), retryAfter: secondsOf(hold.settlingMs) }
+    return {
+      detail: hold.detail.replace(ADVICE_FOR_WRITES, ''),
+      retryAfter: secondsOf(hold.settlingMs),
+    }
   const blockage = leases.blockageIn(scope)
   if (blockage === undefined && !leases.isClearing(scope)) return undefined
   const hasKnownEnd = blockage !== undefined && (blockage.is === 'settling' || blockage.isOverdue)
-  return { detail: describeBlockage(blockage), retryAfter: secondsOf(hasKnownEnd ? blockage.ms : 0) }
+  return {
+    detail: describeBlockage(blockage),
+    retryAfter: secondsOf(hasKnownEnd ? blockage.ms : 0),
+  }
 }
 
 function secondsOf(ms = 0): number | undefined {

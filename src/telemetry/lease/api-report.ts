@@ -35,7 +35,13 @@ export function reportLeaseApi(dependencies: Dependencies): LeaseApiEvents {
       const { id: requestId, method, raw, body } = request
       recordAcquire(dependencies, request, 409)
       refusals.info(
-        { event: 'lease_refused', result: '503', requestId, method, scope: (body as AcquireBody).scope },
+        {
+          event: 'lease_refused',
+          result: '503',
+          requestId,
+          method,
+          scope: (body as AcquireBody).scope,
+        },
         'a lease was refused, because its client would not wait any longer for older writes',
         () => clients.of(raw),
       )

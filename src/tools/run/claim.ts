@@ -13,6 +13,7 @@ import { parseJson } from '../../client/body.ts'
 import { encodeScope, isOvertaken } from '../../client/headers.ts'
 import { problemOf } from '../../client/refusal.ts'
 import { pause } from '../../client/timers.ts'
+import { AFTER_DEADLINE_MS, TAKEOVER_TIMEOUT_MS } from '../../client/timing.ts'
 import { readPath } from '../../http/target.ts'
 import { EXIT, RunError } from './exit.ts'
 import { MAX_HEADER_BYTES } from './messages.ts'
@@ -32,7 +33,10 @@ import { connect, createAgent, reasonOf } from './transport.ts'
 /** How long a claim waits for a proxy that this run has never reached. */
 export const CONNECT_WITHIN_MS = 15_000
 
-/** How long the proxy may hold a claim before the user has been told why it waits. */
+/**
+ * How long the proxy may hold a claim before the user has been told why it waits. A shorter deadline
+ * does not lower it, because other replicas need time to confirm that they have no older writes.
+ */
 const FIRST_WAIT_S = 1
 
 /** How long it may hold each later attempt. This is below the usual timeouts of gateways. */
@@ -61,6 +65,8 @@ export class Claim {
   readonly #signal: AbortSignal
   readonly #say: (message: string) => void
   readonly #scopes: string
+  /** The end of `--takeover-timeout`, or Infinity. */
+  readonly #deadline: number
   readonly #reported = new Set<string>()
   /** When the proxy was last known to work or to stop, or else when the claim began. */
   #outageSince = performance.now()
@@ -80,6 +86,7 @@ export class Claim {
     this.#signal = signal
     this.#say = say
     this.#scopes = settings.terms.scopes.join(', ')
+    this.#deadline = performance.now() + (settings.takeoverTimeoutMs ?? Infinity)
   }
 
   /** Resolves when the command may start. Rejects with a RunError, or the reason of `signal`. */
@@ -89,7 +96,7 @@ export class Claim {
       this.#signal.throwIfAborted()
       if (obstacle === undefined) return
       this.#endure(obstacle)
-      await pause(RETRY_MS, this.#signal)
+      await pause(Math.min(RETRY_MS, this.#restMs), this.#signal)
     }
   }
 
@@ -98,14 +105,23 @@ export class Claim {
     const now = performance.now()
     this.#hasReachedProxy ||= kind !== 'unreachable'
     if (kind === 'busy' || kind === 'stopping') this.#outageSince = now
+    if (kind === 'busy') {
+      this.#busySince ??= now
+      const endsAt =
+        this.#deadline < Infinity ? this.#deadline : this.#busySince + TAKEOVER_TIMEOUT_MS
+      if (now >= endsAt) throw notStarted(EXIT.unreachable, `${why} ${WAIT_LONGER}`)
+    }
     if (now >= this.#outageEndsAt) throw notStarted(EXIT.unreachable, why)
-    if (kind === 'busy' && now - (this.#busySince ??= now) >= this.#settings.takeoverTimeoutMs)
-      throw notStarted(EXIT.unreachable, `${why} ${WAIT_LONGER}`)
     this.#report({ kind, why })
   }
 
   get #outageEndsAt(): number {
-    return this.#outageSince + (this.#hasReachedProxy ? RESEND_WITHIN_MS : CONNECT_WITHIN_MS)
+    const outageMs = this.#hasReachedProxy ? RESEND_WITHIN_MS : CONNECT_WITHIN_MS
+    return Math.min(this.#outageSince + outageMs, this.#deadline)
+  }
+
+  get #restMs(): number {
+    return Math.max(0, this.#deadline - performance.now())
   }
 
   #report({ kind, why }: Obstacle): void {
@@ -119,11 +135,8 @@ export class Claim {
   /** Resolves to undefined if the command may start. */
   async #attempt(): Promise<Obstacle | undefined> {
     const id = randomUUID()
-    const reply = await this.#send(
-      'HEAD',
-      this.#busySince === undefined ? FIRST_WAIT_S : WAIT_S,
-      id,
-    )
+    const waitS = Math.min(WAIT_S, Math.floor(this.#restMs / 1000))
+    const reply = await this.#send('HEAD', this.#busySince === undefined ? FIRST_WAIT_S : waitS, id)
     if ('kind' in reply) return reply
     const { response, result, isRefusal } = reply
     const { origin } = this.#settings.url
@@ -185,9 +198,8 @@ export class Claim {
     }
     try {
       // A socket that stays open during a restart accepts the connection long before the response.
-      return await this.#within(waitS * 1000 + RESEND_WITHIN_MS, (signal) =>
-        exchange(url, { ...options, signal }),
-      )
+      const timeoutMs = Math.min(waitS * 1000 + RESEND_WITHIN_MS, this.#restMs + AFTER_DEADLINE_MS)
+      return await this.#within(timeoutMs, (signal) => exchange(url, { ...options, signal }))
     } catch (error) {
       const code = codeOf(error) ?? ''
       obstacle = unreachable(code === 'ABORT_ERR' ? 'timed out' : reasonOf(asError(error)))

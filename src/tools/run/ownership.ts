@@ -1,5 +1,5 @@
 import { codeOf } from '../../base/errors.ts'
-import { isTemporary } from '../../client/acquire.ts'
+import { isBusy, isTemporary } from '../../client/acquire.ts'
 import {
   FencingClient,
   LeaseError,
@@ -91,7 +91,12 @@ export async function own(
  * Returns advice to append to the proxy's explanation, which mentions neither the flags of `run`
  * nor its scopes.
  */
-function adviceFor(error: LeaseError, { terms }: RunSettings, notices: WaitNotices): string {
+function adviceFor(
+  error: LeaseError,
+  { terms, client }: RunSettings,
+  notices: WaitNotices,
+): string {
+  if (isBusy(error) && client.takeoverTimeout !== undefined) return ` ${WAIT_LONGER}`
   if (error instanceof LeaseHeldError || isBusy(error)) return ' With run, use --wait.'
   if (hasTimedOut(error) && notices.isWaitingForWrites(error.scope))
     return ` The lease was waiting for an earlier write. ${WAIT_LONGER}`
@@ -102,13 +107,6 @@ function adviceFor(error: LeaseError, { terms }: RunSettings, notices: WaitNotic
   const isFromProxy = String(problem.type).startsWith(TYPE_PREFIX)
   if (isFromProxy || (status !== 404 && status !== 405)) return ''
   return `${message.endsWith('.') ? '' : '.'} ${CHECK_URL}`
-}
-
-/** Whether the proxy has ended the request's wait for older writes. */
-function isBusy(error: LeaseError): boolean {
-  return (
-    error instanceof LeaseUnavailableError && error.problem?.type === `${TYPE_PREFIX}lease-busy`
-  )
 }
 
 /** Whether the client has stopped waiting for a response. A failed connection has an error code. */

@@ -6,7 +6,6 @@ import { readFailureAt } from '../../base/secrets.ts'
 import { readTextFile } from '../../base/text-file.ts'
 import { parseToken } from '../../model/token.ts'
 import { MAX_SCOPES, isKey, type ScopedToken } from '../../client/headers.ts'
-import { TAKEOVER_TIMEOUT_MS } from '../../client/timing.ts'
 import type { ClientOptions, LeaseGroupTerms } from '../../client/types.ts'
 import { CertificateError, readPem, type Pem } from '../../http/net/certificate.ts'
 import { EXIT, RunError } from './exit.ts'
@@ -46,8 +45,8 @@ export interface RunSettings {
   readonly terms: LeaseGroupTerms
   /** The tokens from `--token`. If they are given, no lease is acquired. */
   readonly tokens: readonly ScopedToken[] | undefined
-  /** How long a claim waits for older writes. */
-  readonly takeoverTimeoutMs: number
+  /** How long a claim may take in all, if the user has said so. */
+  readonly takeoverTimeoutMs: number | undefined
   readonly graceMs: number
   readonly maxTimeMs: number | undefined
   readonly conflictExitCode: number
@@ -91,9 +90,7 @@ export async function readSettings(flags: RunFlags, env: NodeJS.ProcessEnv): Pro
     terms: { scopes, ttl, wait, holder },
     tokens: tokensOf(flags),
     takeoverTimeoutMs:
-      takeoverTimeout === undefined
-        ? TAKEOVER_TIMEOUT_MS
-        : durationOf('takeoverTimeout', takeoverTimeout),
+      takeoverTimeout === undefined ? undefined : durationOf('takeoverTimeout', takeoverTimeout),
     graceMs: durationOf('grace', flags.grace),
     maxTimeMs,
     conflictExitCode: Number(conflictExitCode),

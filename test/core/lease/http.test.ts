@@ -622,7 +622,7 @@ async function startService(t: TestContext, events: Partial<LeaseEvents>) {
     history: { note: ignore, find: () => Promise.resolve([]), close: () => Promise.resolve() },
   })
   const service = createLeaseEndpoint(
-    { leases, scopes, holds, seals, clients, log, events: apiEvents },
+    { leases, scopes, holds, seals, clients, clock: monotonicClock, log, events: apiEvents },
     () => ({ ...configured(proxy), clientTimeoutMs: 1_000, permissions: undefined }),
   )
   await replica.start(fence)

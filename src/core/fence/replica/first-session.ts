@@ -42,8 +42,7 @@ export class FirstSession {
 
   /** Resolves to whether the session has opened in time, or `isRefused` says that it will not. */
   async whenOpened(isRefused: () => boolean): Promise<boolean> {
-    while (this.isAwaited && !isRefused())
-      await sleep(this.#clock, POLL_MS)
+    while (this.isAwaited && !isRefused()) await sleep(this.#clock, POLL_MS)
     return this.#status.hasBegun || isRefused()
   }
 }
