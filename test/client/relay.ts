@@ -11,6 +11,8 @@ export interface Relay {
   loses: (requestLine: string) => boolean
   /** Whether to close the connection instead of passing a request on. */
   drops: (requestLine: string) => boolean
+  /** Breaks all connections, and refuses new ones. */
+  close(): void
 }
 
 export async function startRelay(t: TestContext, port: number): Promise<Relay> {
@@ -37,10 +39,11 @@ export async function startRelay(t: TestContext, port: number): Promise<Relay> {
     client.on('close', () => upstream.destroy())
     upstream.on('close', () => client.destroy())
   })
-  const relay: Relay = { url: '', requests: [], loses: () => false, drops: () => false }
-  t.after(() => {
+  const close = () => {
     for (const socket of sockets) socket.destroy()
     server.close()
-  })
+  }
+  const relay: Relay = { url: '', requests: [], loses: () => false, drops: () => false, close }
+  t.after(close)
   return Object.assign(relay, { url: `http://127.0.0.1:${await listenOn(server)}` })
 }

@@ -57,7 +57,8 @@ test('every duration that the service can write is understood', () => {
 })
 
 test('a request for a lease outlasts the wait of the service, whichever is longer', () => {
-  assert.equal(acquireTimeoutMs(undefined, 30_000), 40_000)
-  assert.equal(acquireTimeoutMs('5s', 30_000), 40_000)
-  assert.equal(acquireTimeoutMs('1m', 30_000), 70_000)
+  assert.equal(acquireTimeoutMs(undefined, Infinity), 200_000)
+  assert.equal(acquireTimeoutMs('4m', Infinity), 250_000)
+  assert.equal(acquireTimeoutMs('5s', 30_000), 33_000)
+  assert.equal(acquireTimeoutMs('1m', 30_000), 63_000)
 })

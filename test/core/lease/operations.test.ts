@@ -94,13 +94,14 @@ describe('the operations', () => {
     const state = { hasRoute: true, isNamed: true, key: 'key' }
     const dependencies = partial<LeaseEndpointDependencies>({
       leases: service.leases,
+      clock: service.clock,
       scopes: {
         find: (text: string) => (text.toLowerCase() === '/a' ? '/a' : undefined),
         someRouteOf: (scope: string, test: () => boolean) =>
           scope === '/a' && state.hasRoute && test(),
         explain: () => '',
       },
-      holds: { of: () => (state.isNamed ? undefined : { cause: 'disputed' }) },
+      holds: { of: () => (state.isNamed ? undefined : { cause: 'disputed', detail: '' }) },
       seals: {
         async sealer() {
           const { key } = state

@@ -3,7 +3,7 @@ import { parseDuration } from '../../../src/base/duration.ts'
 import { formatToken, joinToken, parseToken, type Token } from '../../../src/model/token.ts'
 import type { Grant } from '../../../src/core/lease/schemas.ts'
 import type { Ownership } from './checker.ts'
-import type { Response } from './client.ts'
+import type { Call, Response } from './client.ts'
 import { send, type Sending } from './requests.ts'
 import { promisedMs, SCOPES, type Scope } from './settings.ts'
 import type { Simulation } from './simulation.ts'
@@ -23,10 +23,15 @@ export function nextExternal(simulation: Simulation, scope: Scope, step = 1n): O
 export interface Terms extends Sending {
   readonly ttl?: string | undefined
   readonly wait?: string
+  /** The `Prefer` header, which limits the wait for older writes. */
+  readonly prefer?: string
   readonly retrySecret?: string | undefined
   /** The name and the time of the first attempt, if this is another. */
   readonly first?: { readonly name: string; readonly askedAt: number }
 }
+
+/** A request that waits neither for a holder nor for older writes. */
+export const TRY = { wait: '0s', prefer: 'wait=0' } as const
 
 /** Returns the response if no lease was granted. */
 export async function acquire(
@@ -35,11 +40,15 @@ export async function acquire(
   terms: Terms,
 ): Promise<Ownership | Response> {
   const { machine, trace, checker } = simulation
-  const { ttl, wait, retrySecret } = terms
+  const { ttl, wait, prefer, retrySecret } = terms
   const sentAt = machine.now
   const { name, askedAt } = terms.first ?? { name: simulation.name('lease'), askedAt: sentAt }
-  const request = json('POST /_fencing/leases', { scope, ttl, wait, retrySecret })
-  const what = `acquires ${scope} (ttl ${ttl}, wait ${wait})`
+  const request = json(
+    'POST /_fencing/leases',
+    { scope, ttl, wait, retrySecret },
+    { Prefer: prefer },
+  )
+  const what = `acquires ${scope} (ttl ${ttl}, wait ${wait}${prefer === undefined ? '' : `, prefers ${prefer}`})`
   const response = await send(simulation, name, what, request, terms)
   if (response.status !== 201) return response
   const grant = JSON.parse(response.body) as Grant
@@ -96,8 +105,12 @@ export async function release(simulation: Simulation, lease: Ownership, sending?
   return (await send(simulation, lease.name, 'releases', request, sending)).status
 }
 
-export function json(line: string, body: object) {
-  return { line, headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) }
+export function json(line: string, body: object, more: Call['headers'] = {}) {
+  return {
+    line,
+    headers: { 'Content-Type': 'application/json', ...more },
+    body: JSON.stringify(body),
+  }
 }
 
 const msOf = (duration: string) => parseDuration(duration) as number

@@ -3,7 +3,7 @@ import { ANONYMOUS } from './api.ts'
 import type { Ownership } from './checker.ts'
 import type { Connection } from './client.ts'
 import type { Slot } from './cluster.ts'
-import { acquire, nextExternal, release } from './ownership.ts'
+import { acquire, nextExternal, release, TRY, type Terms } from './ownership.ts'
 import { put, sendWrite, subscribe, type WriteRequest } from './requests.ts'
 import {
   bufferBytesOf,
@@ -66,8 +66,10 @@ export async function checkRecovery(simulation: Simulation): Promise<void> {
   const isInTime = () => machine.now < began + allowedMs + overdueWaitMs(simulation)
   const recoveries = SCOPES.map(async (scope) => {
     const attempts: string[] = []
+    // Tries alone must get through as soon as requests that wait.
+    const waits = scope === SCOPES[0] ? TRY : undefined
     while (isInTime()) {
-      if (await takeOver(simulation, scope, random.pick(cluster.slots), attempts)) break
+      if (await takeOver(simulation, scope, random.pick(cluster.slots), attempts, put, waits)) break
       await machine.sleep(250)
     }
     const message = `no new owner of ${scope} got through in ${Math.round(machine.now - began)} ms`
@@ -192,13 +194,14 @@ async function takeOver(
   slot: Slot,
   attempts: string[],
   write = put,
+  waits: Terms = { wait: '2s' },
 ) {
   let own: Ownership
   if (simulation.has('external')) own = nextExternal(simulation, scope)
   else {
     const first = { name: simulation.name('lease'), askedAt: simulation.machine.now }
     attempts.push(first.name)
-    const lease = await acquire(simulation, scope, { first, slot, ttl: '15s', wait: '2s' })
+    const lease = await acquire(simulation, scope, { first, slot, ttl: '15s', ...waits })
     if (!('token' in lease)) return false
     own = lease
   }

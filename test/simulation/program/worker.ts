@@ -3,7 +3,7 @@ import { formatToken, type Token } from '../../../src/model/token.ts'
 import { CLOSE_FRAME, PLAN, TEXT_FRAME } from './api.ts'
 import type { Ownership } from './checker.ts'
 import type { Connection } from './client.ts'
-import { acquire, nextExternal, release, renew } from './ownership.ts'
+import { acquire, nextExternal, release, renew, TRY, type Terms } from './ownership.ts'
 import { namedRead, plainRead, type NamedRead } from './reads.ts'
 import { put, sendWrite, subscribe, withHeaders, type WriteRequest } from './requests.ts'
 import { SCOPES, type Scope } from './settings.ts'
@@ -15,6 +15,15 @@ type Held = readonly [Ownership, ...Ownership[]]
 /** The proxy stores every renewal of such a lease. */
 const LONG_TTL_MS = 70_000
 const LONGEST_RENEWAL_MS = 8_000
+
+const WAITS = [
+  { wait: '0s' },
+  TRY,
+  { wait: '0s', prefer: 'wait=2' },
+  { wait: '3s' },
+  { wait: '3s' },
+  { wait: '3s', prefer: 'wait=0' },
+] as const
 
 export async function work(simulation: Simulation): Promise<void> {
   const { random } = simulation
@@ -43,7 +52,7 @@ async function own(simulation: Simulation, scope: Scope): Promise<Ownership[]> {
   const terms = {
     first,
     ttl: ttlMs === undefined ? undefined : `${ttlMs}ms`,
-    wait: random.pick(['0s', '3s']),
+    ...random.pick<Terms>(WAITS),
     retrySecret: simulation.uses('retrySecret', 0.7) ? first.name.padStart(22, '-') : undefined,
   }
   for (let attempt = 0; attempt < 4 && !simulation.isCalm; attempt++) {

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
+import { FencingClient, LeaseUnavailableError } from '../../../src/client/client.ts'
 import { told } from '../../support/admin/ask.ts'
 import { CLI } from '../../support/built.ts'
-import { leased, release, renew } from '../../support/lease/asks.ts'
+import { leased, lookUp, release, renew } from '../../support/lease/asks.ts'
 import { until } from '../../support/poll.ts'
 import { write } from '../../support/request.ts'
 import { lackingHistory, releasedCli } from '../../support/releases.ts'
@@ -33,6 +34,34 @@ describe('beside the last release', { skip: lackingHistory() }, async () => {
       await until(() => old.events('leads').length > 0)
       await useAll()
     })
+
+    for (const [role, builds] of [
+      ['leader', [released, CLI]],
+      ['follower', [CLI, released]],
+    ] as const) {
+      test(`a try ends in time and leaves no lease, although its ${role} ignores Prefer`, async (t) => {
+        const fleet = await startFleet(t, server(), { leases: {}, fence: {} })
+        const leader = await fleet.join({}, builds[0])
+        await until(() => leader.events('leads').length > 0)
+        const { port } = await fleet.join({}, builds[1])
+        const scope = '/jobs/1'
+        const first = await leased(port, { scope })
+        const older = write(port, first.token, { path: `${scope}/held` })
+        await until(() => fleet.held.length > 0)
+        await release(port, first.lease)
+        const client = new FencingClient(`http://127.0.0.1:${port}`, { takeoverTimeout: '0s' })
+        await assert.rejects(client.acquire({ scope }), (error: Error) => {
+          assert.ok(error instanceof LeaseUnavailableError)
+          assert.match(String(error.cause), /timed out after 3000 ms/)
+          return true
+        })
+        await until(() => leader.events('lease_abandoned').length === 1)
+        fleet.held[0]?.end()
+        await older
+        assert.equal((await lookUp(port, scope)).status, 404)
+        await client.withLease({ scope }, () => undefined)
+      })
+    }
   })
 })
 

@@ -150,6 +150,21 @@ describe('a claim', () => {
     await finish()
   })
 
+  test('is 69 at --takeover-timeout, whatever it waits for', async (t) => {
+    const busy = await startBusy(t)
+    const silent = await startUpstream(t, () => undefined)
+    const began = performance.now()
+    const urls = [busy.url, silent.url, `http://127.0.0.1:${await freePort()}`]
+    const refusals = urls.map(async (url) => {
+      await assert.rejects(claim(url, { takeoverTimeout: '2s' }).done, { exitCode: 69 })
+      assert.ok(performance.now() - began > 1_900)
+    })
+    await Promise.all(refusals)
+    // eslint-disable-next-line flaky/elapsed-time -- The deadline is the subject. One attempt can take 10 s.
+    assert.ok(performance.now() - began < 11_000)
+    await busy.finish()
+  })
+
   test('is 76 if a newer owner arrives during the wait', async (t) => {
     const { url, finish } = await startBusy(t)
     const { done, said } = claim(url)

@@ -34,21 +34,16 @@ async function startSettling(t: TestContext) {
   return startRelay(t, port)
 }
 
-/**
- * Resolves like `work`. Once `isDue` holds, the timeout of each acquire fires without its ten seconds.
- * With `once`, that spares the repeated requests, which could otherwise time out before they fail.
- */
+/** Resolves like `work`. Once `isDue` holds, the timeout of an acquire fires without its three seconds. */
 async function timingOut<T>(
   t: TestContext,
   work: () => Promise<T>,
   isDue: () => boolean,
-  { once = false } = {},
 ): Promise<T> {
   const { mock } = t.mock.method(globalThis, 'setTimeout')
   const poll = setInterval(() => {
     if (!isDue()) return
-    if (once) clearInterval(poll)
-    const timeouts = mock.calls.filter(({ arguments: [, ms] }) => ms === 10_001)
+    const timeouts = mock.calls.filter(({ arguments: [, ms] }) => ms === 3_000)
     mock.resetCalls()
     for (const {
       arguments: [fire],
@@ -124,20 +119,22 @@ describe('the ownership of a run', () => {
       timingOut(t, owning, () => seen.length > 0),
       {
         exitCode: 69,
-        message: `No response from the lease service at ${url}/_fencing/leases. The request timed out after 10001 ms.`,
+        message: `No response from the lease service at ${url}/_fencing/leases. The request timed out after 3000 ms.`,
       },
     )
   })
 
   test('names --takeover-timeout if it gives up during a wait for earlier writes', async (t) => {
     const { said, ownWith } = await start(t)
-    const { url } = await startSettling(t)
+    const relay = await startSettling(t)
+    const { url } = relay
+    relay.loses = (line) => line.startsWith('POST')
     const owning = () => ownWith({ url, takeoverTimeout: '1ms' })
     await assert.rejects(
       timingOut(t, owning, () => said.length > 0),
       {
         exitCode: 69,
-        message: /^No response .* timed out after 10001 ms\. .*--takeover-timeout/,
+        message: /^No response .* timed out after 3000 ms\. .*--takeover-timeout/,
       },
     )
   })
@@ -166,15 +163,19 @@ describe('the ownership of a run', () => {
   test('does not name --takeover-timeout if the proxy goes away during that wait', async (t) => {
     const { said, ownWith } = await start(t)
     const relay = await startSettling(t)
-    relay.drops = () => said.length > 0
-    const owning = () => ownWith({ url: relay.url, takeoverTimeout: '1ms' })
-    await assert.rejects(
-      timingOut(t, owning, () => said.length > 0, { once: true }),
-      {
-        exitCode: 69,
-        message: /^No response (?!.*--takeover-timeout)/,
-      },
-    )
+    const owning = ownWith({ url: relay.url, takeoverTimeout: '1h' })
+    await until(() => said.length > 0)
+    relay.close()
+    await assert.rejects(owning, { exitCode: 69, message: /^No response (?!.*--takeover-timeout)/ })
+  })
+
+  test('is refused with 69 at --takeover-timeout, also with --conflict-exit-code 0', async (t) => {
+    const { ownWith } = await start(t)
+    const { url } = await startSettling(t)
+    await assert.rejects(ownWith({ url, takeoverTimeout: '0s', conflictExitCode: '0' }), {
+      exitCode: 69,
+      message: /responded 202\. .* To wait longer, raise --takeover-timeout\.$/,
+    })
   })
 
   test('is refused with --conflict-exit-code', async (t) => {
