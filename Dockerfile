@@ -59,6 +59,7 @@ COPY --from=build /usr/local/bin/node /usr/local/bin/
 COPY --from=build /usr/local/LICENSE /usr/local/share/doc/node/
 COPY --from=nft /nft /
 COPY --from=build /image /
+COPY deploy/release/healthcheck.js /app/
 # The root file system may be read-only: only marks and SQLite's temporary files are written, and both
 # go to this folder. So do relative paths in a configuration.
 ENV NODE_ENV=production \
@@ -75,8 +76,7 @@ ENV FENCING_IMAGE=true
 # The admin port is not exposed: it listens on loopback unless FENCING_PROXY_ADMIN changes that.
 EXPOSE 8080
 # Each check starts Node.js, so there are few once the proxy is healthy. Debian 12's buildah refuses --start-interval.
-HEALTHCHECK --interval=30s --start-period=30s --timeout=3s \
-  CMD ["node", "-e", "http.get('http://' + (process.env.FENCING_PROXY_ADMIN ?? '9901').trim().replace(/^[*:]*(?=[0-9]+$)/, '127.0.0.1:') + '/healthz', (response) => process.exit(response.statusCode === 200 ? 0 : 1))"]
+HEALTHCHECK --interval=30s --start-period=30s --timeout=3s CMD ["node", "/app/healthcheck.js"]
 # A stop waits up to shutdownTimeout (30s) for writes to end. Allow more than that: docker run --stop-timeout 40.
 # src/base/v8.ts has the reasons for these options.
 ENTRYPOINT ["node", "--max-semi-space-size=4", "--v8-pool-size=1", "/app/dist/cli.js"]

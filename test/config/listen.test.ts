@@ -5,6 +5,7 @@ import { formatAddress } from '../../src/base/address.ts'
 import { loadConfig } from '../../src/config/config.ts'
 import { formatConfigError } from '../../src/config/errors.ts'
 import type { Sources } from '../../src/config/sources.ts'
+import { configWarnings } from '../../src/config/warnings.ts'
 
 /** The variables of the Dockerfile that the proxy reads. */
 const IMAGE = Object.fromEntries(
@@ -51,6 +52,16 @@ test('the image listens on every address, unless a source gives a host', () => {
   for (const listen of ['127.0.0.1:81', 'unix:/run/fence.sock'])
     assert.equal(listenOf({ listen }, { env }), listen)
   assert.equal(formatAddress(configOf({ admin: 82 }, { env }).admin), '127.0.0.1:82')
+})
+
+test('the image warns of a data port on loopback, which no published port reaches', () => {
+  const warningsOf = (listen: string, env = IMAGE) => configWarnings(configOf({ listen }, { env }))
+  for (const listen of ['127.0.0.1:81', '127.0.0.2:81', '[::1]:81', 'localhost:81']) {
+    assert.match(warningsOf(listen).join(), /unreachable .* set listen to 0\.0\.0\.0:81,/)
+    assert.deepEqual(warningsOf(listen, {}), [])
+  }
+  for (const listen of ['81', '0.0.0.0:81', '[::]:81', '10.0.0.7:81', 'unix:/run/fence.sock'])
+    assert.deepEqual(warningsOf(listen), [])
 })
 
 for (const store of [{ type: 'postgres' }, { type: 'etcd', endpoints: ['http://127.0.0.1:1'] }]) {

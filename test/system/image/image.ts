@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { execFile, execFileSync } from 'node:child_process'
-import { readFileSync, readdirSync } from 'node:fs'
+import { readFileSync, readdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { redirectRules } from '../../../src/tools/kubernetes/inject/redirect.ts'
+import { temporaryFolder } from '../../support/folder.ts'
 import { freePort } from '../../support/free-port.ts'
 import { until } from '../../support/poll.ts'
 import { request, write } from '../../support/request.ts'
@@ -63,6 +64,18 @@ interface Container {
   stop(): Promise<number>
 }
 
+/** Runs a confined container, and resolves with its name when the proxy has started. */
+async function serve(volume: string, ...args: string[]): Promise<string> {
+  const name = await podman('run', '--detach', `--volume=${volume}:${DATA}`, ...CONFINED, ...args)
+  const hasStarted = async () => {
+    const { stdout, stderr } = await run('podman', ['logs', name])
+    assert.equal(await podman('inspect', '--format={{.State.Running}}', name), 'true', stderr)
+    return stdout.includes('"event":"started"')
+  }
+  await until(hasStarted, 'the proxy starts', 60_000)
+  return name
+}
+
 /** Starts the proxy in a container, with its marks in `volume`, and waits until it is ready. */
 async function start(url: string, volume: string, ...options: string[]): Promise<Container> {
   const [port, adminPort] = [await freePort(), await freePort()]
@@ -73,23 +86,7 @@ async function start(url: string, volume: string, ...options: string[]): Promise
     FENCING_PROXY_ADMIN: `127.0.0.1:${adminPort}`,
   }
   const variables = Object.entries(environment).map(([name, value]) => `--env=${name}=${value}`)
-  const name = await podman(
-    'run',
-    '--detach',
-    '--network=host',
-    `--volume=${volume}:${DATA}`,
-    ...CONFINED,
-    ...variables,
-    ...options,
-    IMAGE,
-  )
-  const inspect = (format: string) => podman('inspect', `--format=${format}`, name)
-  const hasStarted = async () => {
-    const { stdout, stderr } = await run('podman', ['logs', name])
-    assert.equal(await inspect('{{.State.Running}}'), 'true', stderr)
-    return stdout.includes('"event":"started"')
-  }
-  await until(hasStarted, 'the proxy starts', 60_000)
+  const name = await serve(volume, '--network=host', ...variables, ...options, IMAGE)
   return {
     name,
     port,
@@ -97,7 +94,7 @@ async function start(url: string, volume: string, ...options: string[]): Promise
     exec: (...command) => podman('exec', name, ...command),
     async stop() {
       await podman('stop', '--time=40', name)
-      return Number(await inspect('{{.State.ExitCode}}'))
+      return Number(await podman('inspect', '--format={{.State.ExitCode}}', name))
     },
   }
 }
@@ -155,6 +152,56 @@ test('on an empty volume, it is healthy, and refuses writes until store init', a
   await proxy.exec('fencing-proxy', 'store', 'init')
   await until(async () => (await write(proxy.port, 42)).status === 200, 'a write passes', 60_000)
   assert.equal((await write(proxy.port, 41)).status, 409)
+})
+
+/** Starts the proxy with a configuration file, and without a network. Resolves with the container's name. */
+async function serveFile(t: TestContext, settings: object, ...options: string[]): Promise<string> {
+  const file = path.join(await temporaryFolder(t), 'config.yaml')
+  writeFileSync(
+    file,
+    JSON.stringify({ upstream: 'http://127.0.0.1:9000', routes: ['/a'], ...settings }),
+  )
+  const command = [IMAGE, 'serve', '--config', '/config.yaml']
+  return serve(
+    await createVolume(t),
+    '--network=none',
+    `--volume=${file}:/config.yaml:ro`,
+    ...options,
+    ...command,
+  )
+}
+
+test('the health check finds the proxy, whatever admin and data the file sets', async (t) => {
+  for (const data of [undefined, DATA, '/other data']) {
+    const name = await serveFile(
+      t,
+      { admin: '127.0.0.1:9902', data },
+      '--tmpfs=/other data:mode=1777',
+    )
+    await podman('healthcheck', 'run', name)
+  }
+})
+
+test('the health check uses the admin port if the proxy has no admin socket', async (t) => {
+  const settings = { data: '/read-only', store: { path: `${DATA}/fence.db` } }
+  const name = await serveFile(t, settings, '--env=FENCING_PROXY_ADMIN=9902')
+  assert.match(await podman('logs', name), /admin_socket_missing/)
+  await podman('healthcheck', 'run', name)
+})
+
+test('the health check fails if the proxy is frozen, or does not run', async (t) => {
+  const name = await serveFile(t, {})
+  await podman('kill', '--signal=STOP', name)
+  await assert.rejects(podman('healthcheck', 'run', name), { stdout: /unhealthy/ })
+  await assert.rejects(runOnce('--entrypoint=node', IMAGE, '/app/healthcheck.js'), {
+    code: 1,
+    stderr: /ECONNREFUSED/,
+  })
+})
+
+test('the start says that no published port reaches a data port on loopback', async (t) => {
+  const name = await serveFile(t, { listen: '127.0.0.1:8080' })
+  await until(async () => (await podman('logs', name)).includes('unreachable'), 'the proxy warns')
 })
 
 test('it runs as any user of the group 0, as on OpenShift', async (t) => {
