@@ -29,6 +29,12 @@ export function mayCreate({ create, createUntil }: Creation, now: number): boole
   return create === 'always' || (createUntil !== undefined && isDue(createUntil, now))
 }
 
+/** Why `createUntil` creates no store any more. Undefined if it is not set, or still to come. */
+export function describeExpiry({ createUntil }: Creation, now: number): string | undefined {
+  if (createUntil === undefined || Date.parse(createUntil) > now) return undefined
+  return `store.createUntil (${createUntil}) has passed`
+}
+
 function isDue(time: string, now: number): boolean {
   const leftMs = Date.parse(time) - now
   return leftMs > 0 && leftMs <= WINDOW_MS

@@ -96,7 +96,10 @@ describe('a proxy without a store', { concurrency: 2 }, () => {
     for (const hours of [-1, 25]) {
       const proxy = await until(hours)
       assertNamesBothChoices(await write(proxy.port, 42))
-      if (hours > 0) await assertCommand(proxy, 'status', 1, /store\.createUntil is/)
+      const said =
+        hours > 0 ? /store\.createUntil is/ : /store\.createUntil\s+\(.*\)\s+has\s+passed/
+      await assertCommand(proxy, 'status', 1, said)
+      assert.equal(JSON.stringify(proxy.events('store_missing')).includes('has passed'), hours < 0)
       await stop(proxy)
     }
     const proxy = await until(1)

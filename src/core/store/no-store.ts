@@ -15,9 +15,9 @@ import {
 import { quoted } from '../../base/shell.ts'
 import { NoStoreError } from './store.ts'
 
-/** The explanation of a `NoStoreError`. `name` is what `nameOfStore` returns. */
-export function describeNoStore(name: string): Explanation {
-  const fact = `there is no store ${name}`
+/** The explanation of a `NoStoreError`. `name` is from `nameOfStore`, `expiry` from `describeExpiry`. */
+export function describeNoStore(name: string, expiry?: string): Explanation {
+  const fact = `there is no store ${name}${expiry === undefined ? '' : `, and ${expiry}`}`
   return {
     fact,
     notes: [WHY_NO_STORE],

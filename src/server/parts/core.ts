@@ -1,5 +1,4 @@
 /** The components that decide about a request. They only report to the telemetry. */
-import { nameOfStore } from '../../config/store.ts'
 import { mayCreate } from '../../config/store-creation.ts'
 import { blockageOf } from '../../core/fence/blockage.ts'
 import { Fence } from '../../core/fence/fence.ts'
@@ -20,7 +19,7 @@ import { createListener } from '../../core/proxy/listener.ts'
 import { Proxy } from '../../core/proxy/proxy.ts'
 import { LeasableScopes } from '../../core/routing/leasable.ts'
 import type { Endpoint } from '../../http/endpoint.ts'
-import type { OpenedStore } from '../../stores/open.ts'
+import { noStoreError, type OpenedStore } from '../../stores/open.ts'
 import { DeferredStore, IS_NEW } from '../../stores/sqlite/deferred.ts'
 import { reportLeaseApi } from '../../telemetry/lease/api-report.ts'
 import { reportLeases } from '../../telemetry/lease/report.ts'
@@ -57,7 +56,7 @@ export function createCore(
     sleptMs: isShared ? () => suspend.sleptMs() : undefined,
     leads: config.leases !== undefined,
     mayCreateStore: () => mayCreate(config.store, Date.now()),
-    storeName: nameOfStore(config.store),
+    noStoreError: () => noStoreError(config.store),
   }
   const events = reportReplica(metrics, log, refusals, {
     crashed: () => recorder.recordCrash(),
