@@ -9,7 +9,7 @@ import { findBypasses, withChanges } from './audit/bypasses.ts'
 import type { AuditFinding } from './audit/finding.ts'
 import { Cluster } from './audit/cluster.ts'
 import { isFenced, labels } from './audit/subject.ts'
-import { isOpen, targetOf } from './audit/ports.ts'
+import { isOpen, resolvePort, targetOf } from './audit/ports.ts'
 import { relate, type Relations } from './audit/relations.ts'
 import type { NetworkPolicy, Service } from './audit/schemas.ts'
 import { formatDoubt } from './audit/doubts.ts'
@@ -69,6 +69,7 @@ export function injectManifests(inputs: readonly Input[], settings: Injector): R
     edits.set(place, () => injectAgain(named))
   }
   const fixes = fixObjects(cluster, report)
+  demandSteering(cluster, report)
   for (const [place, changes] of fixes) {
     if (changes.length > 0) edits.set(place, (object) => applyChanges(object, changes))
   }
@@ -115,8 +116,8 @@ interface Report {
   readonly warnings: string[]
   readonly reasons: string[]
   /**
-   * The objects to refuse if a Service bypasses their fence. Maps each object's name to the message
-   * with its steering options.
+   * The objects to refuse unless a Service in the input leads to their fence, and none bypasses it.
+   * Maps each object's name to the message with its steering options.
    */
   readonly unsteered: Map<string, string>
 }
@@ -288,6 +289,31 @@ function fixObjects(cluster: Cluster, report: Report): Map<InputPosition, Change
     changes.set(place, [...ours, ...ourEgress])
   }
   return changes
+}
+
+/**
+ * Refuses each workload that has chosen no steering, and whose fenced port has no Service in the
+ * input. A Service elsewhere may have a numeric targetPort, which would bypass the fence.
+ */
+function demandSteering(cluster: Cluster, report: Report): void {
+  const relations = relate(cluster)
+  const unseen = new Map(report.unsteered)
+  for (const service of cluster.services) {
+    const { clusterIP, ports } = service.spec
+    const targets = (ports ?? [])
+      .filter(isTcp)
+      .map((one) => (clusterIP === 'None' ? one.port : targetOf(one)))
+    for (const { label, pod, fence } of relations.podsOf(service).filter(isFenced)) {
+      const isFencedPort = (target: string | number) =>
+        [fence.proxyPort, fence.openPort].includes(resolvePort(pod, target))
+      if (targets.some(isFencedPort)) unseen.delete(label)
+    }
+  }
+  for (const [label, choices] of unseen) {
+    report.reasons.push(
+      `${label}: no annotation says how clients reach the fence, and the input has no Service for its port; add all its Services to the input, or ${choices}`,
+    )
+  }
 }
 
 /** The changes that `inject` makes to a policy's ingress rules. */

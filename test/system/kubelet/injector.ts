@@ -16,12 +16,20 @@ http.createServer((request, response) => {
   response.end(state, () => request.method === 'PUT' && process.exit())
 }).listen(process.env.PORT)`
 
-function podTemplate(annotations: Record<string, string>) {
+/** An API that responds with its client's address. For the path /PORT, it calls that port on 127.0.0.1 itself. */
+const SOURCE = `
+http.createServer(({ url, socket }, response) => {
+  const port = Number(url.slice(1))
+  if (port > 0) http.get({ host: '127.0.0.1', port }, (inner) => inner.pipe(response))
+  else response.end(socket.remoteAddress)
+}).listen(process.env.PORT ?? 9000, '0.0.0.0')`
+
+function podTemplate(annotations: Record<string, string>, program = ONE_WRITE) {
   const common = { inject: 'true', scope: '/jobs/{job}/**', 'allow-ephemeral-store': 'true' }
   const api = {
     name: 'api',
     image: 'jobs-api:1',
-    command: ['node', '--eval', ONE_WRITE],
+    command: ['node', '--eval', program],
     ports: [{ name: 'http', containerPort: 9000 }],
     readinessProbe: { httpGet: { port: 'http' }, periodSeconds: 1 },
   }
@@ -36,7 +44,10 @@ function podTemplate(annotations: Record<string, string>) {
 }
 
 export function testInjector(cluster: () => Promise<Cluster>): void {
-  const running = (object: object) => async (t: Lifetime) => deploy(t, await cluster(), [object])
+  const running =
+    (...objects: object[]) =>
+    async (t: Lifetime) =>
+      deploy(t, await cluster(), objects)
 
   test('its Pod refuses a Pod that does not say how clients reach the fence', async () => {
     const { ask } = await cluster()
@@ -69,6 +80,35 @@ export function testInjector(cluster: () => Promise<Cluster>): void {
       return at(once, 'status.succeeded') === 1
     }, 'the Job is complete')
   })
+
+  for (const [annotations, targetPort, entryPort] of [
+    [{ 'port-variable': 'PORT' }, 9000, 9000],
+    [{ steering: 'named-port' }, 'http', 15080],
+    [{ steering: 'redirect' }, 9000, 9000],
+    [{ steering: 'none' }, 'fence-http', 15080],
+    [{ steering: 'named-port', 'source-address': 'loopback' }, 'http', 15080],
+  ] as const) {
+    const objects = [
+      { apiVersion: 'v1', kind: 'Pod', ...podTemplate(annotations, SOURCE) },
+      {
+        apiVersion: 'v1',
+        kind: 'Service',
+        metadata: { name: 'jobs-api' },
+        spec: { selector: { app: 'jobs-api' }, ports: [{ port: 80, targetPort }] },
+      },
+    ]
+    const name = `the source address that the app sees, with ${JSON.stringify(annotations)}`
+    testWith(running(...objects), name, async (workload) => {
+      const pod = await workload.findPod(({ isReady }) => isReady, 'the Pod is ready')
+      await eventually(() => workload.isRouted(pod), 'the Service leads to the Pod')
+      const client = await workload.client()
+      const source = 'source-address' in annotations ? '127.0.0.1' : pod.ip
+      assert.equal((await client.send({ path: `/${entryPort}` })).body, '127.0.0.1')
+      const { outcome, body } = await client.writeOnceAvailable({ job: 1, token: 1 })
+      assert.deepEqual([outcome, body], ['200 accepted', source])
+      assert.equal((await client.send({})).body, source)
+    })
+  }
 
   // Servers before 1.33 get such a sidecar.
   const classic = {

@@ -28,12 +28,12 @@ if (skip !== false)
 
 const [FENCE_USER, MESH_USER, APP_USER] = [65532, 1337, 1000]
 
-/** A server that says its name, and then what the next one says. */
+/** A server that says its name, with the client's address for SOURCE, and then what the next one says. */
 const SERVER = `
   const [, name, port, next] = process.argv
   require('node:net').createServer((socket) => {
     socket.on('error', () => {})
-    socket.write(name)
+    socket.write(name.replace('SOURCE', socket.remoteAddress))
     if (next === undefined) socket.end()
     else require('node:net').connect(JSON.parse(next)).on('error', ({ code }) => socket.end(code)).pipe(socket)
   }).listen(Number(port), '::', () => console.log('listening'))`
@@ -78,7 +78,7 @@ describe('redirection in a network namespace', { skip }, () => {
     name: 'fence, ',
     port: 15080,
     user: FENCE_USER,
-    next: { host: '127.0.0.1', port: 8080 },
+    next: { host: '127.0.0.1', port: 8080, localAddress: '10.99.0.2' },
   }
   const mesh: Server = {
     name: 'mesh, ',
@@ -154,6 +154,15 @@ describe('redirection in a network namespace', { skip }, () => {
     for (const address of ['10.99.0.2', 'fd99::2'])
       assert.equal(await connect(node, address, 8080), 'fence, app')
     assert.equal(await connect(pod, '127.0.0.1', 8080), 'app')
+  })
+
+  test("behind a mesh and a redirect, the app still sees the fence at the Pod's address", async (t) => {
+    await startPod(t, { ...app, name: 'SOURCE' }, { ...fence, name: 'SOURCE, ' }, mesh)
+    await redirect()
+    const [client, own] = ['::ffff:10.99.0.1', '::ffff:10.99.0.2']
+    assert.equal(await connect(node, '10.99.0.2', 8080), `${client}, ${own}`)
+    await inNamespace(pod, 'sh', '-c', `printf '%s' '${ISTIO}' | iptables-nft-restore --noflush`)
+    assert.equal(await connect(node, '10.99.0.2', 8080), `mesh, ::ffff:127.0.0.6, ${own}`)
   })
 
   test('a second run changes nothing, and other rules stay', async (t) => {

@@ -13,7 +13,8 @@ import {
 
 type Json = Record<string, unknown>
 
-const { metadata, spec } = podOf()
+const NAMED = { steering: 'named-port' }
+const { metadata, spec } = podOf({ annotations: NAMED })
 const TEMPLATE = { metadata: { labels: { app: 'web' }, annotations: metadata?.annotations }, spec }
 
 function objectOf(kind: string, more: Json = {}): Json {
@@ -70,7 +71,7 @@ describe('injection into manifests', () => {
 
   test('a DaemonSet is injected if its Pods share a store', () => {
     const store = { store: 'etcd', 'store-name': 'web', 'store-secret': 'etcd' }
-    const annotations = prefixed({ ...without('store-volume'), ...store })
+    const annotations = prefixed({ ...without('store-volume'), ...NAMED, ...store })
     const daemon = objectOf('DaemonSet', {
       spec: { template: { metadata: { annotations }, spec } },
     })
@@ -145,7 +146,7 @@ metadata:
 
   test('a claim template of a StatefulSet is a volume of its Pods', () => {
     const volumeClaimTemplates = [{ metadata: { name: 'marks' }, spec: {} }]
-    const annotations = prefixed({ ...ENOUGH, 'store-volume': 'marks' })
+    const annotations = prefixed({ ...ENOUGH, ...NAMED, 'store-volume': 'marks' })
     const template = { ...TEMPLATE, metadata: { annotations } }
     const object = {
       kind: 'StatefulSet',

@@ -263,7 +263,10 @@ describe('/mutate', () => {
 
   test('a Pod that `inject -f` has fenced stays as it is, or gets the newer sidecar', async (t) => {
     const webhook = await startOne(t)
-    const written = injectManifests(JSON.stringify({ kind: 'Pod', ...podOf() }), INJECTOR)
+    const written = injectManifests(
+      JSON.stringify({ kind: 'Pod', ...podOf({ annotations: { steering: 'named-port' } }) }),
+      INJECTOR,
+    )
     assert.ok(written.kind === 'injected')
     const object: unknown = parse(written.yaml)
     const again = responseOf(await webhook.ask('/mutate', reviewOf(object)))

@@ -12,6 +12,11 @@ export const POD_IP_VARIABLE = 'FENCING_POD_IP'
  */
 export const POD_ADDRESS = `[$(${POD_IP_VARIABLE})]`
 
+/** Whether the annotations make the sidecar connect to a loopback port. */
+export function isAppOnLoopback(given: Readonly<Record<string, unknown>>): boolean {
+  return given['app-socket'] === undefined && given['app-address'] !== 'pod'
+}
+
 export function appUrl(address: 'loopback' | 'pod' | undefined, port: number): string {
   return `http://${address === 'pod' ? POD_ADDRESS : '127.0.0.1'}:${port}`
 }

@@ -6,12 +6,14 @@
  * client or none. Clients connect directly only to the ports in the Pod's `skip-inbound-ports`
  * (createWeightedAddr in Linkerd's destination controller).
  */
+import { environmentOf, NO_CONFIG_MAPS } from '../model/environment.ts'
 import { findContainer, type Pod } from '../model/pod.ts'
 
 export const LINKERD_PROXY = 'linkerd-proxy'
 export const LINKERD_INJECT = 'linkerd.io/inject'
 export const SKIPPED_PORTS = 'config.linkerd.io/skip-inbound-ports'
 const INBOUND_POLICY = 'config.linkerd.io/default-inbound-policy'
+const POLICY_VARIABLE = 'LINKERD2_PROXY_INBOUND_DEFAULT_POLICY'
 export const DEFAULT_TUNNEL = 4143
 
 /** Whether the Pod asks for Linkerd's proxy. Its namespace may ask instead, which is not seen. */
@@ -24,12 +26,16 @@ export function usesLinkerd(pod: Pod): boolean {
 }
 
 /**
- * The Pod's default inbound policy, if that refuses any client. A namespace's policy shows only
- * after Linkerd's injector has copied it to the Pod.
+ * The Pod's default inbound policy, if that refuses any client. The cluster's or the namespace's
+ * shows only after Linkerd's injector has written it into its proxy's variable. The annotation
+ * counts too, because it may have been added since.
  */
-export function restrictivePolicyOf({ metadata }: Pod): string | undefined {
-  const policy = metadata?.annotations?.[INBOUND_POLICY] ?? ''
-  return ['', 'all-unauthenticated', 'audit'].includes(policy) ? undefined : policy
+export function restrictivePolicyOf(pod: Pod): string | undefined {
+  const proxy = findContainer(pod, LINKERD_PROXY)?.container
+  const variable = proxy && environmentOf(proxy, NO_CONFIG_MAPS).variables[POLICY_VARIABLE]
+  return [variable ?? '', pod.metadata?.annotations?.[INBOUND_POLICY] ?? ''].find(
+    (policy) => !['', 'all-unauthenticated', 'audit'].includes(policy),
+  )
 }
 
 export function skipsLinkerd({ metadata }: Pod, port: number): boolean {

@@ -27,6 +27,7 @@ import {
   storeName,
   variable,
 } from './annotation-values.ts'
+import { isAppOnLoopback } from './app-address.ts'
 
 /** The injector's settings, which hold for every Pod. */
 export interface Injector {
@@ -96,6 +97,7 @@ const Annotations = z
     inject: choice('true', 'false'),
     'app-port': appPort.optional(),
     'app-address': choice('loopback', 'pod').optional(),
+    'source-address': choice('pod', 'loopback').optional(),
     'app-socket': socketPath.optional(),
     'port-variable': variable.optional(),
     'app-moved-to': number(1, 65535).optional(),
@@ -181,6 +183,9 @@ const Annotations = z
         'app-address',
         'app-socket is set too, and the app listens in one place; keep one of them',
       )
+    }
+    if (given['source-address'] !== undefined && !isAppOnLoopback(given)) {
+      refuse('source-address', 'it has no effect with app-socket or app-address: pod; remove this')
     }
     if (given['client-keys'] !== undefined && given.config === undefined) {
       refuse(

@@ -1,8 +1,9 @@
 /** The containers that are added to a Pod: the sidecar, and the one that redirects. Pure. */
+import { POD_IPS_VARIABLE } from '../../../config/pod-addresses.ts'
 import { SIDECAR_VARIABLE } from '../../../config/shutdown-delay.ts'
 import { INSTALLED_DATA, NODE_DISK_VARIABLE, VOLUME_ROOT_VARIABLE } from '../../../config/volume.ts'
 import { parseQuantity } from '../model/quantity.ts'
-import { POD_IP_VARIABLE } from './app-address.ts'
+import { isAppOnLoopback, POD_IP_VARIABLE } from './app-address.ts'
 import { waitForApp } from './pre-stop.ts'
 import { iptablesScript, redirectRules } from './redirect.ts'
 import { isWithin, type Container, type Mount } from '../model/pod.ts'
@@ -81,6 +82,10 @@ export function sidecar(plan: SidecarPlan): Container {
       { name: 'FENCING_PROXY_SHUTDOWN_TIMEOUT', value: `${plan.shutdownSeconds}s` },
       ...settingsOf(plan),
       ...(wanted['app-address'] === 'pod' ? [podIpAs(POD_IP_VARIABLE)] : []),
+      // Otherwise the app would show every client the pages that it keeps for localhost.
+      ...(isAppOnLoopback(wanted) && wanted['source-address'] !== 'loopback'
+        ? [podIpAs(POD_IPS_VARIABLE, 'status.podIPs')]
+        : []),
       // The root file system is read-only, and so is /tmp.
       { name: 'SQLITE_TMPDIR', value: DATA },
     ],
@@ -170,8 +175,8 @@ function settingsOf({ wanted, isStoreEphemeral, isOnNodeDisk }: SidecarPlan) {
   return store === 'sqlite' ? given : [...given, podIpAs('FENCING_PROXY_ADVERTISE')]
 }
 
-function podIpAs(name: string) {
-  return { name, valueFrom: { fieldRef: { apiVersion: 'v1', fieldPath: 'status.podIP' } } }
+function podIpAs(name: string, fieldPath = 'status.podIP') {
+  return { name, valueFrom: { fieldRef: { apiVersion: 'v1', fieldPath } } }
 }
 
 /** Escapes an argument for Kubernetes, which expands $(NAME) and reads $$ as $. */
@@ -236,6 +241,14 @@ const NOT_OURS = [
   'terminationMessagePolicy',
 ]
 
+const OUR_VARIABLES = [
+  VOLUME_ROOT_VARIABLE,
+  NODE_DISK_VARIABLE,
+  POD_IP_VARIABLE,
+  POD_IPS_VARIABLE,
+  SIDECAR_VARIABLE,
+]
+
 /**
  * Returns `ours` with the additions to `present` that others may make: fields that the API server
  * sets, mounts elsewhere (such as a service account's), and variables that the proxy does not read.
@@ -246,11 +259,7 @@ export function rewrite(present: Container, ours: Container): Container {
   const kept = Object.entries(present).filter(([key]) => NOT_OURS.includes(key))
   const env = (present.env ?? []).filter(
     ({ name }) =>
-      !name.startsWith('FENCING_PROXY_') &&
-      ![VOLUME_ROOT_VARIABLE, NODE_DISK_VARIABLE, POD_IP_VARIABLE, SIDECAR_VARIABLE].includes(
-        name,
-      ) &&
-      !named(ours.env, name),
+      !name.startsWith('FENCING_PROXY_') && !OUR_VARIABLES.includes(name) && !named(ours.env, name),
   )
   const mounts = (present.volumeMounts ?? []).filter(
     ({ mountPath }) =>

@@ -31,7 +31,8 @@ function command(args: readonly string[], input = '', env = process.env): string
 }
 
 function injected(): Pod {
-  return parsePod(parse(command(['inject', '-f', '-'], JSON.stringify(podOf()))))
+  const pod = podOf({ annotations: { steering: 'named-port' } })
+  return parsePod(parse(command(['inject', '-f', '-'], JSON.stringify(pod))))
 }
 
 function sample(name: string): Pod {

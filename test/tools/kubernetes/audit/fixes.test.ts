@@ -95,11 +95,13 @@ const portsOf = (spec: Json) => (spec.ingress as { ports?: Json[] }[]).map(({ po
 
 const FENCE = { protocol: 'TCP', port: 15080 }
 
+const steered = () => app({ fence: { steering: 'named-port' } })
+
 describe('inject fixes a NetworkPolicy that allows only the port of the app', () => {
   test('by number: clients connect to the port of the sidecar, and the other is closed', () => {
     // Some charts list a port twice.
     const ports = [{ port: 8080 }, { port: 8080 }, { port: 9100 }]
-    const { spec, told, found } = fix([app(), policy(ports)])
+    const { spec, told, found } = fix([steered(), policy(ports)])
     assert.deepEqual(portsOf(spec), [[FENCE, { port: 9100 }]])
     assert.deepEqual(told, [
       'NetworkPolicy shop: now allows port 15080 instead of 8080, where clients of Deployment shop connect',
@@ -113,40 +115,40 @@ describe('inject fixes a NetworkPolicy that allows only the port of the app', ()
       ports: [{ port: 8080 }],
     }
     const ingress = [{ from: [{ podSelector: {} }], ports: [{ port: 8080 }] }, extra]
-    const once = fix([app(), policy([], { ingress })])
+    const once = fix([steered(), policy([], { ingress })])
     assert.deepEqual(portsOf(once.spec), [[FENCE], [FENCE]])
-    const twice = fix([app(), policy([], once.spec)])
+    const twice = fix([steered(), policy([], once.spec)])
     assert.deepEqual(twice, { ...once, told: [] })
   })
 
   test('by name, which some network plugins do not find in a native sidecar', () => {
     const named = policy([{ port: 'http' }])
-    assert.deepEqual(fix([app(), named], '1.32').told, [])
-    assert.deepEqual(portsOf(fix([app(), named], '1.33').spec), [[{ port: 'http' }, FENCE]])
+    assert.deepEqual(fix([steered(), named], '1.32').told, [])
+    assert.deepEqual(portsOf(fix([steered(), named], '1.33').spec), [[{ port: 'http' }, FENCE]])
   })
 
   test('but the port stays open for Pods without a fence', () => {
-    const { spec, told } = fix([app(), plain(), policy([{ port: 8080 }])])
+    const { spec, told } = fix([steered(), plain(), policy([{ port: 8080 }])])
     assert.deepEqual(portsOf(spec), [[{ port: 8080 }, FENCE]])
     assert.match(
       told.join(),
       /now allows port 15080, .*; port 8080 stays open for Pods without a fence \(Deployment plain\)$/,
     )
-    const all = fix([app(), policy([{ port: 8080 }], { podSelector: {} })])
+    const all = fix([steered(), policy([{ port: 8080 }], { podSelector: {} })])
     assert.deepEqual(portsOf(all.spec), [[{ port: 8080 }, FENCE]])
     assert.match(all.told.join(), /the policy is for every Pod of the namespace$/)
   })
 
   test('in a range of ports, which stays as it is', () => {
     const range = { port: 8000, endPort: 9000 }
-    const { spec, told } = fix([app(), policy([range])])
+    const { spec, told } = fix([steered(), policy([range])])
     assert.deepEqual(portsOf(spec), [[range, FENCE]])
     assert.match(told.join(), /the range still allows port 8080/)
-    assert.deepEqual(fix([app(), policy([{ port: 1, endPort: 65535 }])]).told, [])
+    assert.deepEqual(fix([steered(), policy([{ port: 1, endPort: 65535 }])]).told, [])
   })
 
   test('in Lists', () => {
-    const list = { apiVersion: 'v1', kind: 'List', items: [app(), policy([{ port: 8080 }])] }
+    const list = { apiVersion: 'v1', kind: 'List', items: [steered(), policy([{ port: 8080 }])] }
     const { output } = runInject(JSON.stringify(list), FLAGS)
     const { items } = parseAllDocuments(output)[0]?.toJS() as { items: { spec: Json }[] }
     assert.deepEqual(portsOf(items[1]?.spec ?? {}), [[FENCE]])
@@ -171,12 +173,12 @@ describe('inject fixes a NetworkPolicy that allows only the port of the app', ()
       policy([port], { ingress: [{ ports: [port] }, {}] }),
     ]
     for (const one of others) {
-      const { spec, told } = fix([app(), one])
+      const { spec, told } = fix([steered(), one])
       assert.deepEqual({ spec, told }, { spec: one.spec, told: [] })
     }
     const elsewhere = policy([port], {}, { namespace: 'other' })
     const { spec, told } = fix([
-      { ...app(), metadata: { name: 'shop', namespace: 'eu' } },
+      { ...steered(), metadata: { name: 'shop', namespace: 'eu' } },
       elsewhere,
     ])
     assert.deepEqual({ spec, told }, { spec: elsewhere.spec, told: [] })
@@ -185,7 +187,7 @@ describe('inject fixes a NetworkPolicy that allows only the port of the app', ()
       apiVersion: 'crd.projectcalico.org/v1',
       spec: { selector: 'all()', ingress: 'x' },
     }
-    assert.deepEqual(fix([app(), calico]).spec, calico.spec)
+    assert.deepEqual(fix([steered(), calico]).spec, calico.spec)
   })
 
   test('but not where clients use the ports that they used before', () => {
@@ -205,14 +207,14 @@ test('inject fixes a NetworkPolicy that allows egress to the port of the app onl
   const to = [{ podSelector: { matchLabels: LABELS } }]
   const clients = (...ports: Json[]) =>
     policy(undefined, { podSelector: {}, policyTypes: ['Egress'], egress: [{ to, ports }] })
-  const { spec, told, found } = fix([app(), policy([FENCE]), clients({ port: 8080 })])
+  const { spec, told, found } = fix([steered(), policy([FENCE]), clients({ port: 8080 })])
   assert.deepEqual(spec.egress, [{ to, ports: [{ port: 8080 }, FENCE] }])
   assert.deepEqual(told, [
     'NetworkPolicy shop: now allows egress to port 15080, where they reach Deployment shop',
   ])
   assert.equal(found, '')
   for (const [fence, port] of [
-    [{}, 5432],
+    [{ steering: 'named-port' }, 5432],
     [{ 'port-variable': 'PORT' }, 8080],
   ] as const) {
     assert.deepEqual(fix([app({ fence }), clients({ port })]).told, [])
@@ -393,7 +395,7 @@ test('inject refuses a Pod whose fence a headless Service bypasses, unless it on
   const observing = app({ fence: { steering: 'named-port', observe: 'true' } })
   assert.equal(passed(observing, headless(8080)).length, 1)
   // Replicas of the app find each other by this one.
-  assert.deepEqual(passed(app(), headless(7946)), [])
+  assert.deepEqual(passed(chosen, headless(7946)), [])
 })
 
 test('comments in documents that need no change survive', () => {

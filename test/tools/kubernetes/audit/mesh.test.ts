@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { at } from '../../../support/kubernetes/objects.ts'
-import { denial, inject, parsePod } from '../../../support/kubernetes/samples.ts'
+import { containerOf, denial, inject, parsePod } from '../../../support/kubernetes/samples.ts'
 import { runInject } from '../../../support/kubernetes/texts.ts'
 import { istio, linkerd } from '../inject/injectors.ts'
 import {
@@ -116,6 +116,25 @@ describe("with Linkerd's default inbound policy", () => {
     const pod = linkerd(inject(podWith({}), { isReinvoked: true }).pod)
     Object.assign(pod.metadata?.annotations ?? {}, { [POLICY]: 'deny' })
     assert.match(denial(pod, { isReinvoked: true }), /policy "deny"/)
+  })
+
+  test("a Pod is refused under the cluster's policy, which only the variable of Linkerd's proxy shows", () => {
+    const name = 'LINKERD2_PROXY_INBOUND_DEFAULT_POLICY'
+    const webhook = { isReinvoked: true }
+    for (const native of [false, true]) {
+      const under = (value: string, annotations: Json = {}) => {
+        const pod = linkerd(inject(podWith(MESHED), webhook).pod, native)
+        containerOf(pod, 'linkerd-proxy').env = [{ name, value }]
+        Object.assign(pod.metadata?.annotations ?? {}, annotations)
+        return pod
+      }
+      assert.match(denial(under('deny'), webhook), /policy "deny"/)
+      assert.match(refusalOf(deployment(under('deny'))), /policy "deny"/)
+      assert.match(denial(under('deny', { [POLICY]: 'audit' }), webhook), /policy "deny"/)
+      assert.match(denial(under('audit', DENYING), webhook), /policy "deny"/)
+      inject(under('all-unauthenticated'), webhook)
+      inject(under('deny', { [SKIPPED]: '9000' }), webhook)
+    }
   })
 
   test('a Pod is accepted if it is not meshed, or its app has no open port', () => {

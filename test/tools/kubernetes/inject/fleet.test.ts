@@ -5,6 +5,8 @@ import { containerOf, denial, inject, podOf } from '../../../support/kubernetes/
 
 /** Tests the injector's settings that hold for every Pod. */
 
+const NAMED = { steering: 'named-port' }
+
 describe('the resources of all sidecars', () => {
   const defaults = { 'cpu-limit': '250m', 'memory-request': '200Mi' }
 
@@ -55,9 +57,10 @@ describe('pull secrets for the sidecar’s image', () => {
   test('in a manifest come with a warning, since they displace those of the ServiceAccount', () => {
     const flags = { image: 'example/fencing-proxy:2', imagePullSecret: ['registry'] }
     const warned = (spec: Record<string, unknown>) =>
-      runInject(JSON.stringify({ kind: 'Pod', ...podOf({ spec }) }), flags).messages.some((line) =>
-        /pull secrets of its ServiceAccount no longer apply/.test(line),
-      )
+      runInject(
+        JSON.stringify({ kind: 'Pod', ...podOf({ annotations: NAMED, spec }) }),
+        flags,
+      ).messages.some((line) => /pull secrets of its ServiceAccount no longer apply/.test(line))
     assert.ok(warned({}))
     assert.ok(!warned({ imagePullSecrets: [{ name: 'apps' }] }))
   })
@@ -76,7 +79,10 @@ describe('where the cluster assigns users, as OpenShift does', () => {
   })
 
   test('nobody is told to set a group for the volume, which the cluster would refuse', () => {
-    const text = JSON.stringify({ kind: 'Pod', ...podOf({ spec: { securityContext: {} } }) })
+    const text = JSON.stringify({
+      kind: 'Pod',
+      ...podOf({ annotations: NAMED, spec: { securityContext: {} } }),
+    })
     const told = (openshift: boolean) => runInject(text, { image: 'x', openshift }).messages.join()
     assert.match(told(false), /fsGroup/)
     assert.doesNotMatch(told(true), /fsGroup|65532/)

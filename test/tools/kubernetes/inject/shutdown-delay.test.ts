@@ -18,7 +18,12 @@ const FLAGS = { image: INJECTOR.image, kubernetesVersion: '1.33' }
 const DELAYED = 'routes: [/a]\nshutdownDelay: 5s'
 
 function annotatedPod(native: string) {
-  const annotations = prefixed({ ...without('scope'), config: 'fence', 'native-sidecar': native })
+  const annotations = prefixed({
+    ...without('scope'),
+    config: 'fence',
+    'native-sidecar': native,
+    steering: 'named-port',
+  })
   return podOf({ metadata: { annotations } })
 }
 

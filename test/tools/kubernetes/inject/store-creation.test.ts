@@ -68,7 +68,9 @@ test('store-create-until needs a whole time, with a zone', () => {
 
 test('inject takes an unquoted time, and quotes it for parsers that would read a date', () => {
   const time = '2027-01-31T18:00:00Z'
-  const text = JSON.stringify(podOf({ annotations: { 'store-create-until': time } }))
+  const text = JSON.stringify(
+    podOf({ annotations: { 'store-create-until': time, steering: 'named-port' } }),
+  )
   const { output } = runInject(`# YAML\n${text.replace(`"${time}"`, ` ${time} `)}`, FLAGS)
   const { spec } = parse(output, { version: '1.1' }) as Pod
   assert.deepEqual(creationOf(parsePod({ spec })), { FENCING_PROXY_STORE_CREATE_UNTIL: time })
@@ -80,7 +82,9 @@ test('the webhook, inject and the audit warn only of a time that is over 24 hour
     [23, 0],
     [25, 1],
   ] as const) {
-    const pod = podOf({ annotations: { 'store-create-until': inHours(hours) } })
+    const pod = podOf({
+      annotations: { 'store-create-until': inHours(hours), steering: 'named-port' },
+    })
     for (const messages of [
       reviewWorkload({ kind: 'Deployment', spec: { template: pod } }, INJECTOR).warnings,
       runInject(JSON.stringify(pod), FLAGS).messages,

@@ -12,7 +12,8 @@ function output(text: string): string {
   return result.yaml
 }
 
-const POD = podOf()
+const annotations = { steering: 'named-port' }
+const POD = podOf({ annotations })
 const FENCED = inject(POD).pod
 const objectsOf = (text: string) => parseAllDocuments(text).map((one) => one.toJS() as unknown)
 
@@ -47,7 +48,7 @@ test('empty documents, directives and end markers are accepted', () => {
 })
 
 test('labels may lack a value, and the items of a PodList their kind', () => {
-  const pod = podOf({ metadata: { labels: { version: null } } })
+  const pod = podOf({ annotations, metadata: { labels: { version: null } } })
   const list = {
     apiVersion: 'v1',
     kind: 'PodList',
