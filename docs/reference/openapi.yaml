@@ -582,6 +582,7 @@ paths:
                 - released_by_hand
                 - raised_by_hand
                 - reset_by_hand
+                - unblocked_by_hand
                 - left_out
                 - settle_too_short
                 - write_passed
@@ -720,6 +721,60 @@ paths:
                 $ref: '#/components/schemas/Problem'
         '503':
           description: Service Unavailable
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/Problem'
+        default:
+          description: Another error
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/Problem'
+  /unblock:
+    servers:
+      - url: http://localhost
+    post:
+      operationId: unblockScope
+      summary: End the wait for the writes of a scope, which can then land late
+      tags:
+        - commands
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: true
+              required:
+                - scope
+                - by
+              properties:
+                scope:
+                  type: string
+                  maxLength: 4096
+                  description: The scope, exactly as it is listed.
+                  minLength: 1
+                by:
+                  type: string
+                  maxLength: 128
+                  description: The operator's name, for the history.
+                  pattern: ^\P{C}+$
+      responses:
+        '200':
+          description: OK
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Unblocked'
+        '400':
+          description: Bad Request
+          content:
+            application/problem+json:
+              schema:
+                $ref: '#/components/schemas/Problem'
+        '403':
+          description: Forbidden
           content:
             application/problem+json:
               schema:
@@ -1059,6 +1114,7 @@ components:
         - released_by_hand
         - raised_by_hand
         - reset_by_hand
+        - unblocked_by_hand
         - left_out
         - settle_too_short
         - write_passed
@@ -1302,6 +1358,9 @@ components:
         isOverdue:
           type: boolean
           description: It has outlasted `responseTimeout`, and goes on without its client until `endsBy` at most.
+        isResponding:
+          type: boolean
+          description: The API has the whole request, and its response has begun.
         settleMs:
           type: number
           description: How long newer owners wait after `endsBy`.
@@ -2922,6 +2981,35 @@ components:
         asking:
           type: number
           description: How many clients wait for the lease. The first of them gets it.
+    Unblocked:
+      description: '`POST /unblock`. The counts cover all replicas that have responded.'
+      type: object
+      required:
+        - scope
+        - ended
+        - open
+        - crashMs
+        - troubles
+      properties:
+        scope:
+          type: string
+        ended:
+          type: number
+          description: How many waits now end within 5 seconds.
+        open:
+          type: number
+          description: How many writes were left open, because they are neither overdue nor responding.
+        crashMs:
+          type: number
+          description: How long new owners may still have to wait for an earlier run or a dead replica.
+        hold:
+          type: string
+          description: What else holds the scope's requests back. See `RefusalView.hold`.
+        troubles:
+          type: array
+          items:
+            $ref: '#/components/schemas/ReplicaView'
+          description: The replicas whose waits may go on.
     PruneProgress:
       description: The totals so far. All values are JSON. A dry run reports what a real one would.
       type: object

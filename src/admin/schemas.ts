@@ -69,6 +69,11 @@ const OVERRIDE = {
 
 export const RELEASE = { querystring: openSchema({}), body: openSchema(OVERRIDE, ['scope', 'by']) }
 
+export const UNBLOCK = {
+  querystring: openSchema({}),
+  body: openSchema({ scope: OVERRIDE.scope, by: OVERRIDE.by }, ['scope', 'by']),
+}
+
 export const RAISE = {
   querystring: openSchema({}),
   body: openSchema({ ...OVERRIDE, token: text('The new mark.', 64) }, ['scope', 'token', 'by']),

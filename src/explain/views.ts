@@ -114,6 +114,8 @@ export interface WriteView extends Raiser {
   readonly endsBy?: string
   /** It has outlasted `responseTimeout`, and goes on without its client until `endsBy` at most. */
   readonly isOverdue?: boolean
+  /** The API has the whole request, and its response has begun. */
+  readonly isResponding?: boolean
   /** How long newer owners wait after `endsBy`. */
   readonly settleMs?: number
   /**
@@ -259,6 +261,21 @@ export interface Raised {
   readonly holder?: string
   /** How many clients wait for the lease. The first of them gets it. */
   readonly asking: number
+}
+
+/** `POST /unblock`. The counts cover all replicas that have responded. */
+export interface Unblocked {
+  readonly scope: string
+  /** How many waits now end within 5 seconds. */
+  readonly ended: number
+  /** How many writes were left open, because they are neither overdue nor responding. */
+  readonly open: number
+  /** How long new owners may still have to wait for an earlier run or a dead replica. */
+  readonly crashMs: number
+  /** What else holds the scope's requests back. See `RefusalView.hold`. */
+  readonly hold?: string | undefined
+  /** The replicas whose waits may go on. */
+  readonly troubles: readonly ReplicaView[]
 }
 
 /** `POST /reload`, which only the admin socket serves. */

@@ -13,6 +13,9 @@ const QUICK_ERROR_WITHIN_MS = 1_000
 /** Newer owners wait at most this long after a quick error. */
 const QUICK_ERROR_SETTLE_MS = 5_000
 
+/** The wait that `unblock` leaves. A database has committed a write 2.9 s after its API's death. */
+export const UNBLOCKED_SETTLE_MS = 5_000
+
 export interface SettleRule {
   /** Whether `settle` says how long the upstream goes on working after its response. */
   readonly isConfigured: boolean

@@ -159,6 +159,7 @@ function describeWrite({ barrier, clock }: LiveSources, write: Write, since: num
       silentSince: silentSince === undefined ? null : timeOf(clock, silentSince),
       ...(endsBy !== undefined && { endsBy: timeOf(clock, endsBy) }),
       ...(exchange?.isOverdue === true && { isOverdue: true }),
+      ...(exchange?.isResponding === true && { isResponding: true }),
       ...(settleMs !== undefined && { settleMs }),
       ...(waitsIn !== undefined && { waitsIn }),
     },

@@ -6,8 +6,14 @@ import {
   type HistoryQuery,
 } from '../../evidence/history/history.ts'
 import type { ReplicaReport } from '../../explain/findings/evidence.ts'
-import { override, type OverrideRequest, type OverridesDependencies } from '../overrides.ts'
-import { findLive, readLive, type Live, type LiveSources, type Search } from './live.ts'
+import { override, type OverrideRequest } from '../overrides.ts'
+import {
+  unblockHere,
+  type UnblockDependencies,
+  type UnblockedHere,
+  type UnblockRequest,
+} from '../unblock.ts'
+import { findLive, readLive, type Live, type Search } from './live.ts'
 import type { Problem, Raised } from '../../explain/views.ts'
 
 /**
@@ -26,6 +32,7 @@ export interface Replies {
   report: (nothing: undefined) => Promise<ReplicaReport>
   /** Runs the override at this replica, without forwarding it to the leader. */
   override: (request: OverrideRequest) => Promise<Raised | Problem>
+  unblock: (request: UnblockRequest) => UnblockedHere
 }
 
 /**
@@ -34,7 +41,7 @@ export interface Replies {
 const HISTORY_WITHIN_MS = 800
 const RECALL_WITHIN_MS = 500
 
-interface Dependencies extends LiveSources, OverridesDependencies, Pick<Replies, 'report'> {}
+interface Dependencies extends UnblockDependencies, Pick<Replies, 'report'> {}
 
 export function createLocal(dependencies: Dependencies): Replies {
   const { history, clock, report } = dependencies
@@ -60,6 +67,7 @@ export function createLocal(dependencies: Dependencies): Replies {
     },
     report,
     override: (request) => override(dependencies, request),
+    unblock: (request) => unblockHere(dependencies, request),
   }
 }
 

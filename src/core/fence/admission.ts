@@ -148,10 +148,11 @@ export class Admission implements Indexed {
 
   /** Like `Barrier.end`. The request settles in all of its scopes. */
   end(settleMs: number, cause?: SettleCause): void {
-    this.settleMs = settleMs
     for (const part of this.parts) {
+      const ms = part.unblockedMs ?? settleMs
+      this.settleMs = Math.max(this.settleMs, ms)
       part.exchange = undefined
-      this.#barrier.end(part, settleMs, cause)
+      this.#barrier.end(part, ms, cause)
     }
   }
 
@@ -255,6 +256,10 @@ function overtakenOnce(exchange: WriteExchange): WriteExchange {
     },
     abort: () => exchange.abort(),
     limitIfWhole: () => exchange.limitIfWhole?.() === true,
+    closeIfUnending: () => exchange.closeIfUnending?.() === true,
+    get isResponding() {
+      return exchange.isResponding === true
+    },
     get endsBy() {
       return exchange.endsBy
     },

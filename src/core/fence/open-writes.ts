@@ -25,6 +25,8 @@ export class OpenWrites {
   readonly #open = new DenseSet<OpenWrite>()
   /** By route: the time until which writes may still take effect after their exchange. */
   readonly #settledAt = new Map<string, number>()
+  /** The same for fenced writes. They also settle in the barrier, where an operator can end that. */
+  readonly #fencedSettledAt = new Map<string, number>()
   /** The callbacks of `whenEnded`, by the write that they wait for. */
   readonly #awaited = new Map<OpenWrite, (() => void)[]>()
 
@@ -42,19 +44,26 @@ export class OpenWrites {
   }
 
   /** Removes a write that has ended. The write may still take effect for `settleMs`. */
-  end(write: OpenWrite, settleMs: number): void {
+  end(write: OpenWrite, settleMs: number, isFenced = false): void {
     this.#open.delete(write)
-    if (settleMs > 0) this.settle(write.routes, settleMs)
+    if (settleMs > 0) this.settle(write.routes, settleMs, isFenced)
     if (this.#awaited.size === 0) return
     for (const resolve of this.#awaited.get(write) ?? []) resolve()
     this.#awaited.delete(write)
   }
 
   /** Records that a write on these routes may still take effect for `ms`. */
-  settle(routes: readonly string[], ms: number): void {
+  settle(routes: readonly string[], ms: number, isFenced = false): void {
+    const times = isFenced ? this.#fencedSettledAt : this.#settledAt
     const until = this.#clock.now() + ms
-    for (const route of routes)
-      this.#settledAt.set(route, Math.max(until, this.#settledAt.get(route) ?? until))
+    for (const route of routes) times.set(route, Math.max(until, times.get(route) ?? until))
+  }
+
+  /** Records that no fenced write settles for longer than `ms`. */
+  limitFenced(ms: number): void {
+    const limit = this.#clock.now() + ms
+    for (const [route, until] of this.#fencedSettledAt)
+      this.#fencedSettledAt.set(route, Math.min(until, limit))
   }
 
   /** Extends each open write's settle rule to cover the new rule of its routes after a reload. */
@@ -72,7 +81,7 @@ export class OpenWrites {
 
   /** The routes on which any write has had to settle. */
   get routesWithSettling(): readonly string[] {
-    return [...this.#settledAt.keys()]
+    return [...this.#settledAt.keys(), ...this.#fencedSettledAt.keys()]
   }
 
   /** See `OpenWrite.isNowEnforced`. */
@@ -96,6 +105,8 @@ export class OpenWrites {
   /** The time until the ended writes of these routes have settled. */
   settlingMs(routes: readonly string[]): number {
     const now = this.#clock.now()
-    return routes.reduce((ms, route) => Math.max(ms, (this.#settledAt.get(route) ?? now) - now), 0)
+    const untilOf = (route: string) =>
+      Math.max(this.#settledAt.get(route) ?? now, this.#fencedSettledAt.get(route) ?? now)
+    return routes.reduce((ms, route) => Math.max(ms, untilOf(route) - now), 0)
   }
 }

@@ -85,6 +85,7 @@ export const HISTORY_EVENTS = [
   'released_by_hand',
   'raised_by_hand',
   'reset_by_hand',
+  'unblocked_by_hand',
   /**
    * Events were dropped by the rate limit, or because the disk failed. `count` is their number.
    * `result` is their type, and is absent if the entry counts events of any type.

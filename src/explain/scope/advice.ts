@@ -18,7 +18,8 @@ import {
   type Situation,
   type Waiting,
 } from './situation.ts'
-import { urgencyOf, waitOf } from './urgency.ts'
+import { adviseOnResponding, adviseUnblock } from './unending.ts'
+import { hasOverdue, urgencyOf, waitOf } from './urgency.ts'
 
 /**
  * All advice that applies to a scope. The list is never empty. "Nothing." appears at most once, as
@@ -90,7 +91,9 @@ function onPresentState(situation: Situation): Advice[] {
     const advice = onSilentHolder(situation, blocker)
     return urgencyOf(situation) === 'waiting' ? advice : [nothing('Nobody waits.'), ...advice]
   }
-  return urgencyOf(situation) === 'slow' ? [SLOW] : []
+  const overdue = situation.view.writes.filter(({ isOverdue }) => isOverdue === true)
+  const unending = adviseOnResponding(situation.view, overdue)
+  return unending.length === 0 && urgencyOf(situation) === 'slow' ? [SLOW] : unending
 }
 
 const SLOW: Advice = {
@@ -143,7 +146,7 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
 }
 
 function onOpenWrites(
-  { now, settings }: Situation,
+  { now, settings, view }: Situation,
   { who }: Waiting,
   { writes, unblockedBy }: Behind<'writes'>,
 ): Advice[] {
@@ -155,12 +158,15 @@ function onOpenWrites(
           text: `Wait for up to ${timeLeft(unblockedBy - settleMs, now)}.`,
           why: `If the API stays silent, the proxy then gives up on the old write, and lets ${who} continue ${duration(settleMs)} later. The API may still apply the old write after that.`,
         }
+  const unending = adviseOnResponding(view, writes)
+  if (unending.length > 0) return [wait, ...unending, NO_RESTART]
   return [
     wait,
     {
       text: 'Or restart the API, if it hangs.',
       why: `That ends the old write, and ${who} continues once it has settled.`,
     },
+    ...(hasOverdue(writes) ? [adviseUnblock(view.scope, 'Or end the wait.')] : []),
     NO_RESTART,
   ]
 }
@@ -168,14 +174,17 @@ function onOpenWrites(
 function onSettling(
   situation: Situation,
   { who, queues }: Waiting,
-  { unblockedBy, cause }: Behind<'settling'>,
+  { unblockedBy, cause, token }: Behind<'settling'>,
 ): Advice[] {
   const then = `Then ${who} ${queues ? 'writes' : 'can try again'}.`
   const why = `After ${describeCause(cause)}, the API gets time to finish. ${then}`
   const shorten = adviseOnCause(cause)
   const remedy = shorten === undefined ? [] : [{ text: `To shorten later waits, ${shorten}.` }]
   if (waitOf(situation) === 'soon') return [nothing(why), ...remedy]
-  return [{ text: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }, ...remedy, NO_RESTART]
+  const wait = { text: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }
+  // The wait for an earlier run or a dead replica cannot be ended.
+  const end = token === undefined ? [] : [adviseUnblock(situation.view.scope, 'Or end the wait.')]
+  return [wait, ...end, ...remedy, NO_RESTART]
 }
 
 function describeCause(cause: Behind<'settling'>['cause']): string {

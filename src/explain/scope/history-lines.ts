@@ -61,6 +61,7 @@ const TONES: ReadonlyMap<HistoryEvent, Tone> = new Map([
   ['released_by_hand', 'strong'],
   ['raised_by_hand', 'strong'],
   ['reset_by_hand', 'strong'],
+  ['unblocked_by_hand', 'strong'],
   ['lease_refused', 'wait'],
   ['barrier_wait', 'wait'],
   ['barrier_timeout', 'wait'],

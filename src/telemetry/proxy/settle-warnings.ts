@@ -37,7 +37,7 @@ export class SettleWarnings {
     this.#loggedWrites.add(request)
     this.#deps.refusals.warn(
       { event: 'response_timeout', route, durationMs, requestId: request.id },
-      `a write has taken ${formatDuration(durationMs)}, but upstream.responseTimeout is ${formatDuration(limitMs)}; after a crash or a broken connection, such a write can land after a newer owner's; raise that setting above the longest write`,
+      `a write has taken ${formatDuration(durationMs)}, but upstream.responseTimeout is ${formatDuration(limitMs)}; after a crash or a broken connection, such a write can land after a newer owner's; if it only reads, give it a route with mode: pass, and otherwise raise that setting above the longest write`,
     )
   }
 }

@@ -191,6 +191,12 @@ const COMMANDS: Record<string, Operation> = {
     schema: admin.RELEASE,
     responses: { ...ok(types.ref('Raised')), ...adminErrors(409, 503) },
   },
+  unblockScope: {
+    route: 'post /unblock',
+    summary: 'End the wait for the writes of a scope, which can then land late',
+    schema: admin.UNBLOCK,
+    responses: { ...ok(types.ref('Unblocked')), ...adminErrors() },
+  },
   raiseMark: {
     route: 'post /raise',
     summary: 'Raise the mark of a scope',

@@ -40,6 +40,8 @@ export interface Exchange {
   readonly beganAt: number
   lastBytesAt?: number
   isSilent?: true
+  /** When an operator has ended the wait for it. */
+  unblockedAt?: number
   end?: { readonly at: number; readonly outcome: Outcome; readonly isByApi: boolean }
 }
 
@@ -48,6 +50,9 @@ const TOLERANCE_MS = 2 * MAX_LATENCY_MS
 
 /** The time in which a replica stores the longer `settle` of a reload. A crash before that loses it. */
 const STORED_MS = 2_000
+
+/** The wait that `unblock` leaves. */
+export const UNBLOCKED_MS = 5_000
 
 export class LeastWait {
   readonly #trace: Trace
@@ -84,6 +89,11 @@ export class LeastWait {
     this.#reloads.push({ replica, at: this.#now(), limits })
   }
 
+  /** An operator ends the wait for this write now. */
+  unblocked(name: string): void {
+    for (const one of this.#exchanges) if (one.write.name === name) one.unblockedAt = this.#now()
+  }
+
   paused(replica: number, ms: number): void {
     this.#pauses.push({ replica, from: this.#now(), to: this.#now() + ms })
   }
@@ -96,6 +106,10 @@ export class LeastWait {
         const earlyMs = until - this.#now()
         const message = `${name} began ${Math.round(earlyMs)} ms before ${what}`
         this.#trace.check(broken, earlyMs <= TOLERANCE_MS, message, name, older)
+      }
+      if (exchange.unblockedAt !== undefined) {
+        expect(rule, exchange.unblockedAt + UNBLOCKED_MS, `${older} had settled after unblock`)
+        continue
       }
       const limit = this.#overdueLimitOf(exchange)
       if (limit !== undefined) expect(24, limit, `the limit of ${older}`)

@@ -72,6 +72,15 @@ describe('the last release and this build', { skip: lackingHistory() }, async ()
       assert.equal((await write(current.port, 6)).status, 409)
     })
 
+    test('say that unblock cannot end the waits of the release, which takes no offence', async (t) => {
+      const fleet = await startFleet(t, server())
+      const [old, current] = [await fleet.join({}, released), await fleet.join()]
+      await untilAcquainted([old, current])
+      const { code, output } = await command(current, 'unblock /jobs/17 --yes')
+      assert.match(output, /runs 2\.0\.0, which cannot end a wait/)
+      assert.deepEqual([code, old.events('request_refused')], [1, []])
+    })
+
     test('keep a settle that this build recorded at its stop', async (t) => {
       const fleet = await startFleet(t, server())
       const old = await fleet.join({}, released)

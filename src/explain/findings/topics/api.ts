@@ -8,7 +8,8 @@ import { unmatchedMode } from '../../../core/routing/modes.ts'
 import { NO_ROUTE, type Example, type RouteRecord } from '../../../evidence/records/types.ts'
 import { inSequence } from '../../remedies/advice.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
-import type { Overview } from '../../views.ts'
+import { adviseOnResponding, PASS_IT } from '../../scope/unending.ts'
+import type { Overview, WriteView } from '../../views.ts'
 import { ago, countOf, duration, readable, sentence } from '../../words.ts'
 import { currentRoute } from '../current-route.ts'
 import { isoTime, isRecent, latest, routeRecords, showExample, type Recorded } from '../evidence.ts'
@@ -133,23 +134,29 @@ function findLimits(evidence: Recorded, example: Example, record: RouteRecord): 
 
 export function describeTimeLimit(
   { example, at, durationMs, limitMs }: TimeLimit,
-  _: Overview,
+  { busy }: Overview,
   now: number,
 ): Described {
   const write = `${nameRequest(example)} from ${nameWriter(example)}`
   const took = duration(Math.max(durationMs, limitMs), 'exact')
+  const isSame = ({ method, path }: WriteView) => method === example.method && path === example.path
+  const unending = busy
+    .map((view) => adviseOnResponding(view, view.writes.filter(isSame)))
+    .find((steps) => steps.length > 0)
   return {
     title: 'A write has outlasted responseTimeout.',
     text: `${write} was still open after responseTimeout (${formatDuration(limitMs)}), ${ago(at, now)}. It took ${took} or more.`,
     detail:
       "After a crash or a broken connection, such a write can land after a newer owner's. This finding ends when the limit is higher, or 26 hours after the last such write.",
-    advice: inSequence([
-      { text: 'Check whether the API hangs, and read its log.' },
-      {
-        text: 'If writes can take this long, raise upstream.responseTimeout above the longest write.',
-        why: 'If the request only reads, as a subscription does, give it a route with mode: pass instead.',
-      },
-    ]),
+    advice:
+      unending ??
+      inSequence([
+        { text: 'Check whether the API hangs, and read its log.' },
+        { text: `If the request only reads, as a watch does, ${PASS_IT}.` },
+        {
+          text: 'If it writes, and can take this long, raise upstream.responseTimeout above the longest write.',
+        },
+      ]),
   }
 }
 

@@ -2,6 +2,7 @@
 import { capitalized } from '../../../base/text.ts'
 import { wasLetThrough } from '../../scope/entries.ts'
 import { describeOverdue } from '../../scope/overdue.ts'
+import { adviseOnResponding } from '../../scope/unending.ts'
 import { situationOf } from '../../scope/situation.ts'
 import { urgencyOf, type Urgency } from '../../scope/urgency.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
@@ -42,8 +43,14 @@ export function describeScopes(
     3,
   )
   const advice = [{ text: `Look at ${readable(scope)}.`, command: command('show', scope) }]
-  const writes = overview.busy.flatMap((view) => (scopes.includes(view.scope) ? view.writes : []))
-  const overdue = describeOverdue(writes, now)
+  const views = overview.busy.filter((view) => scopes.includes(view.scope))
+  const overdue = describeOverdue(
+    views.flatMap((view) => view.writes),
+    now,
+  )
+  const unending =
+    views.map((view) => adviseOnResponding(view, view.writes)).find((steps) => steps.length > 0) ??
+    []
   switch (kind) {
     case 'scopes_stuck':
       return {
@@ -60,7 +67,7 @@ export function describeScopes(
         title: `New owners are blocked in ${count}.`,
         text: [who, ...overdue].join(' '),
         detail: 'The settings allow that, and it ends by itself.',
-        advice,
+        advice: [...unending, ...advice],
       }
     }
     case 'mark_too_high':
@@ -84,7 +91,7 @@ export function describeScopes(
         title: `Writes in ${count} have no response yet.`,
         text: [`The API has been silent for a long time in ${where}.`, ...overdue].join(' '),
         detail: 'Nobody waits for that yet.',
-        advice,
+        advice: [...unending, ...advice],
       }
     default:
       return kind satisfies never

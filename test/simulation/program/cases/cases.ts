@@ -16,6 +16,7 @@ import { RENAMING } from './renaming.ts'
 import { ROLLBACK } from './rollback.ts'
 import { SESSIONS } from './sessions.ts'
 import { SETTLING } from './settling.ts'
+import { UNBLOCKING } from './unblocking.ts'
 
 const CASES = {
   ...SETTLING,
@@ -26,6 +27,7 @@ const CASES = {
   ...MIGRATION,
   ...ROLLBACK,
   ...LEAVING,
+  ...UNBLOCKING,
 }
 
 export type CaseName = keyof typeof CASES
