@@ -54,6 +54,7 @@ export async function spawnContainer(
       name === undefined ? '$' : (env[name] ?? found),
     )
   for (const { name, value } of container.env ?? []) env[name] = localize(expand(value ?? ''))
+  if ('FENCING_POD_IPS' in env) env['FENCING_POD_IPS'] = '127.0.0.1'
   const args = (container.args ?? []).map((argument) => {
     const [, flag = '', value = ''] = /^(--\w+=)?(.*)$/s.exec(expand(argument)) ?? []
     return flag + localize(value)
