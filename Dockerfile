@@ -34,8 +34,9 @@ RUN npm ci --ignore-scripts --no-audit --no-fund \
     && npm_config_nodedir=/usr/local npm run build-release
 COPY tsconfig.json LICENSE ./
 COPY src ./src
-COPY deploy/release/bundle.js ./deploy/release/
+COPY deploy/release/bundle.js deploy/release/warm-up.js deploy/release/*.cjs ./deploy/release/
 COPY deploy/release/notices ./deploy/release/notices
+# This also writes the code cache, for the Node.js that the image gets.
 RUN npm run build
 # Collect the runtime files. Only SQLite stays a package, because it is compiled. The
 # image has no `env`, which would look for Node.js.

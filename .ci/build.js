@@ -64,6 +64,10 @@ const PACKAGES = {
     export { $ZodArray, $ZodDiscriminatedUnion, $ZodObject } from 'zod/v4/core'`,
 }
 
+/** CommonJS packages call `require`, which ES modules lack. */
+const REQUIRE = `import { createRequire as requireFrom } from 'node:module'
+const require = requireFrom(import.meta.url)`
+
 if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
   const [, , target] = process.argv
   if (![undefined, 'program', 'tests', 'optimized'].includes(target)) {
@@ -88,8 +92,8 @@ export async function buildChanges({ program, tests, optimized = false }) {
   try {
     if (!hasPackages(purpose)) await installPackages(purpose)
     const steps = [
-      installSqlite({ optimized }),
-      needsBuild && buildProgram(),
+      // The build starts a proxy, to write the code cache.
+      installSqlite({ optimized }).then(() => needsBuild && buildProgram()),
       tests && buildTests(),
     ]
     // A failure must not leave the compiler running.
@@ -174,7 +178,6 @@ async function bundlePackage(name) {
   // Node looks for a package here before it looks in the checkout's `node_modules`.
   const outdir = `build/node_modules/${name}`
   const stdin = { contents: PACKAGES[name], resolveDir: '.' }
-  const { REQUIRE } = await import('../deploy/release/bundle.js')
   await build({ stdin, outdir, bundle: true, sourcemap: false, banner: { js: REQUIRE } })
   const exports = { '.': './stdin.js', './*': './stdin.js' }
   await write(`${outdir}/package.json`, JSON.stringify({ type: 'module', exports }))

@@ -1,4 +1,3 @@
-#!/usr/bin/env node
 /** The entry point. Handles signals and exit codes; `src/cli/program.ts` defines the commands. */
 import { constants } from 'node:os'
 import { isatty } from 'node:tty'
@@ -106,5 +105,6 @@ const host: Host = {
 
 if (serves) startStoreThread()
 // The program takes a while to load, so it is imported after the signal handlers are installed.
-const { runProgram } = await import('./cli/program.ts')
-if (!(await runProgram(host, args))) process.exitCode = EXIT_CODES.usage
+void import('./cli/program.ts').then(async ({ runProgram }) => {
+  if (!(await runProgram(host, args))) process.exitCode = EXIT_CODES.usage
+})

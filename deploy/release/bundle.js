@@ -1,9 +1,9 @@
 /**
- * Bundles the program into `dist/`, and the web UI into `dist/page/`. A few files load faster than thousands. Only
- * the SQLite driver stays a package, because it is a native addon.
+ * Bundles the program into `dist/`, and the web UI into `dist/page/`. Only the SQLite driver stays a package, because
+ * it is a native addon. All files of the program are CommonJS, which Node loads faster than ES modules.
  *
- * Each `import()` becomes a separate file. An upgrade replaces those files under a running proxy, so the program may
- * call `import()` only while it starts.
+ * `dist/cli.js` runs one of two bundles with its code cache. A bundle is read whole, so an upgrade can replace it under
+ * a running proxy. An `import()` only delays the evaluation of its module.
  *
  * With the argument `program`, it leaves out the client and the SBOM, which need more development dependencies.
  */
@@ -16,10 +16,6 @@ import { build } from 'esbuild'
 
 const root = new URL('../../', import.meta.url)
 const dist = new URL('dist/', root)
-
-/** CommonJS packages call `require`, which ES modules lack. */
-export const REQUIRE = `import { createRequire as requireFrom } from 'node:module'
-const require = requireFrom(import.meta.url)`
 
 /**
  * Embeds undici's build of llhttp as a binary asset. Its module exports a Buffer, and esbuild's CommonJS interop
@@ -36,19 +32,13 @@ const wasmAsset = {
   },
 }
 
-/**
- * Loads two of Node's modules with `require`. An `import` evaluates their lazy exports: the root certificates and,
- * from Node 22 on, all of `fetch` and WebSocket. That would slow down every start.
- */
-const requireBuiltins = {
-  name: 'require-builtins',
-  setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^node:(http|tls)$/ }, ({ path, kind }) =>
-      kind === 'import-statement' ? { path, namespace: 'builtin' } : undefined,
+/** Leaves out the commands that `src/cli/program.ts` imports only if the command is none of `CLIENT_COMMANDS`. */
+const onlyClientCommands = {
+  name: 'only-client-commands',
+  setup({ onResolve }) {
+    onResolve({ filter: /^\.\/(tools|commands\/(serve|check|init))\.ts$/ }, ({ path, kind }) =>
+      kind === 'dynamic-import' ? { path, external: true } : undefined,
     )
-    onLoad({ filter: /./, namespace: 'builtin' }, ({ path }) => ({
-      contents: `module.exports = require('${path}')`,
-    }))
   },
 }
 
@@ -80,10 +70,11 @@ const onlyWhatIsUsed = {
   },
 }
 
-/** The sources of the threads, by their path in `dist/`. `src/base/paths.ts` finds them there. */
-const THREADS = {
+/** The sources of the threads and of `run`'s watchdog, by their path in `dist/`. `src/base/paths.ts` finds them there. */
+const OTHER_ENTRY_POINTS = {
   'stores/sqlite/worker': 'src/stores/sqlite/worker.ts',
   'evidence/history/worker': 'src/evidence/history/worker.ts',
+  'cli/commands/run/watchdog-program': 'src/cli/commands/run/watchdog-program.ts',
 }
 
 const common = {
@@ -92,6 +83,23 @@ const common = {
   format: 'esm',
   metafile: true,
   logLevel: 'warning',
+}
+
+const forNode = {
+  ...common,
+  format: 'cjs',
+  platform: 'node',
+  target: 'node20.19',
+  // A script of `node:vm` has no `import()`.
+  supported: { 'dynamic-import': false },
+  external: ['better-sqlite3', 'pg-native'],
+  outdir: 'dist',
+  // `src/telemetry/failure.ts` reads them.
+  sourcemap: 'linked',
+  sourcesContent: false,
+  // Node keeps the code in memory. Its names stay, because stack traces and profiles show them.
+  minifyWhitespace: true,
+  lineLimit: 200,
 }
 
 // The build of the tests imports this file, too.
@@ -104,40 +112,61 @@ async function bundle(part) {
   for (const name of await readdir(dist)) {
     if (!isKept(name)) await rm(new URL(name, dist), { recursive: true })
   }
-  const program = await bundleProgram()
-  const page = await bundlePage('dist/page')
+  await writeFile(new URL('package.json', dist), '{ "type": "commonjs" }\n')
+  const [program, client, page] = await Promise.all([
+    bundleCommands('program'),
+    bundleCommands('client', onlyClientCommands),
+    bundlePage('dist/page'),
+    build({ ...forNode, entryPoints: OTHER_ENTRY_POINTS }),
+  ])
+  await bundleLoader(scriptOf(program), scriptOf(client))
   await writeFile(new URL('licenses.txt', dist), await licencesOf(program))
-  await chmod(new URL('cli.js', dist), 0o755)
+  execFileSync(process.execPath, ['deploy/release/warm-up.js', '.'], {
+    cwd: root,
+    stdio: 'inherit',
+  })
   if (part === 'program') return
   await buildCommonJsClient()
   await listPackages([program, page])
 }
 
-function bundleProgram() {
-  return build({
-    ...common,
-    outdir: 'dist',
-    platform: 'node',
-    target: 'node20.19',
-    // Errors name the lines of the sources if Node runs with --enable-source-maps.
-    sourcemap: 'linked',
-    sourcesContent: false,
-    // Node keeps the code in memory. Its names stay, because stack traces and profiles show them.
-    minifyWhitespace: true,
-    lineLimit: 200,
-    // Each thread and process has a file of its own.
-    entryPoints: {
-      cli: 'src/cli.ts',
-      ...THREADS,
-      'cli/commands/run/watchdog-program': 'src/cli/commands/run/watchdog-program.ts',
-    },
-    splitting: true,
-    // One level below `dist`, as `src/base/paths.ts` expects.
-    chunkNames: 'chunks/[name]-[hash]',
-    external: ['better-sqlite3', 'pg-native'],
-    plugins: [wasmAsset, requireBuiltins, quietYaml],
-    banner: { js: REQUIRE },
+/** Writes a script whose value is a function, for `loader.cjs`. */
+async function bundleCommands(name, ...plugins) {
+  const result = await build({
+    ...forNode,
+    entryPoints: { [name]: 'src/cli.ts' },
+    // One level below `dist`, as `src/base/paths.ts` expects. With the hash, no other version's source map is read.
+    entryNames: 'bundles/[name]-[hash]',
+    plugins: [wasmAsset, quietYaml, ...plugins],
+    define: { 'import.meta.url': 'bundleUrl' },
+    banner: { js: '(function (require, bundleUrl) {' },
+    footer: { js: '})' },
   })
+  // esbuild leaves other characters in regular expressions and comments.
+  const file = new URL(scriptOf(result), root)
+  const escape = (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
+  await writeFile(file, (await readFile(file, 'utf8')).replace(/[^\0-\x7f]/g, escape))
+  return result
+}
+
+function scriptOf({ metafile }) {
+  return Object.keys(metafile.outputs).find((file) => file.endsWith('.js'))
+}
+
+async function bundleLoader(program, client) {
+  const contents = `#!/usr/bin/env node
+    const { load } = require('./deploy/release/loader.cjs')
+    const { CLIENT_COMMANDS } = require('./src/cli/client-commands.ts')
+    const bundle = CLIENT_COMMANDS.includes(process.argv[2]) ? '${client}' : '${program}'
+    load(__dirname + '/..', bundle).run()`
+  await build({
+    ...common,
+    stdin: { contents, resolveDir: fileURLToPath(root) },
+    format: 'cjs',
+    platform: 'node',
+    outfile: 'dist/cli.js',
+  })
+  await chmod(new URL('cli.js', dist), 0o755)
 }
 
 /** Bundles the web UI into `outdir`, a path from the root of the checkout. */
@@ -171,6 +200,7 @@ async function buildCommonJsClient() {
     target: 'es2022',
   })
   const client = new URL('client/', dist)
+  await writeFile(new URL('package.json', client), '{ "type": "module" }\n')
   await writeFile(new URL('cjs/package.json', client), '{ "type": "commonjs" }\n')
   for (const name of await readdir(client)) {
     if (name.endsWith('.d.ts'))

@@ -1,6 +1,6 @@
 /**
  * Locates the files that ship with the code. Only this module may use `import.meta.url`: it is one
- * folder below the root both in the sources (`src/base`) and in the bundle (`dist/chunks`).
+ * folder below the root both in the sources (`src/base`) and in the bundle (`dist/bundles`).
  */
 import { existsSync } from 'node:fs'
 

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { SourceMap, type SourceMapPayload } from 'node:module'
 import { monotonicClock, resultWithin } from '../base/clock.ts'
 import type { Log } from '../base/log.ts'
+import { PACKAGE } from '../base/paths.ts'
 
 type FailureEvent = 'request_failed' | 'lease_failed' | 'admin_failed'
 
@@ -32,9 +33,12 @@ export function originOf(error: unknown): Promise<string | undefined> {
  */
 const origins = new Map<string, Promise<string | undefined>>()
 
+/** A file's URL, or a bundle's path below the package, with a line and a column. */
+const POSITION = /((?:file:|\bdist\/)\S+\.js):(\d+):(\d+)/g
+
 async function find(error: unknown): Promise<string | undefined> {
   const stack = error instanceof Error ? (error.stack ?? '') : ''
-  for (const [place, file = '', line, column] of stack.matchAll(/(file:\S+\.js):(\d+):(\d+)/g)) {
+  for (const [place, file = '', line, column] of stack.matchAll(POSITION)) {
     let origin = origins.get(place)
     if (origin === undefined) {
       origin = readOrigin(file, Number(line), Number(column))
@@ -47,7 +51,9 @@ async function find(error: unknown): Promise<string | undefined> {
 }
 
 async function readOrigin(file: string, line: number, column: number): Promise<string | undefined> {
-  const map = JSON.parse(await readFile(new URL(`${file}.map`), 'utf8')) as SourceMapPayload
+  const map = JSON.parse(
+    await readFile(new URL(`${file}.map`, PACKAGE), 'utf8'),
+  ) as SourceMapPayload
   const origin = new SourceMap(map).findOrigin(line, column)
   const [source] = ('fileName' in origin && /\bsrc\/.*/.exec(origin.fileName)) || []
   return source === undefined || !('lineNumber' in origin)

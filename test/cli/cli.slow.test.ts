@@ -15,8 +15,6 @@ function run(args: readonly string[], env: Record<string, string> = {}) {
     encoding: 'utf8',
     env: { PATH: process.env['PATH'], ...env },
     timeout: 30_000,
-    // On Node 24, NODE_DEBUG prints more than the default of 1 MiB.
-    maxBuffer: 64 * 1024 * 1024,
   })
   return { status, stdout, stderr }
 }
@@ -298,13 +296,4 @@ describe('wrong use', () => {
     }
     assert.match(run(['serve', '--lisen', 'x']).stderr, /Did you mean --listen\?/)
   })
-})
-
-test('the commands that only ask a proxy do not load the tools of the stores', () => {
-  const loadsTools = (command: string) => {
-    const { status, stderr } = run([command, '--help'], { NODE_DEBUG: 'esm' })
-    assert.equal(status, 0)
-    return /file:\S+\/chunks\/tools-/.test(stderr)
-  }
-  assert.deepEqual(['status', 'show', 'restore'].filter(loadsTools), ['restore'])
 })

@@ -103,5 +103,6 @@ export function run(port: MessagePort, limits: Limits): void {
   })
 }
 
-await preloadSqliteDriver()
-if (parentPort !== null) run(parentPort, workerData as Limits)
+void preloadSqliteDriver().then(() => {
+  if (parentPort !== null) run(parentPort, workerData as Limits)
+})

@@ -83,8 +83,7 @@ export class ReplicaAgent {
   }
 
   async #open(): Promise<Agent> {
-    // In the bundle, a CommonJS package has only its default export.
-    const { Agent, buildConnector } = (await this.#undici).default
+    const { Agent, buildConnector } = await this.#undici
     return (this.#agent ??= new Agent({
       connect: (...to) => (this.#connect ??= buildConnector(this.#tls))(...to),
       maxResponseSize: MAX_RESPONSE_BYTES,

@@ -4,9 +4,10 @@
  * Pod: a Pod must not start without its fence.
  */
 import fastify, { type FastifyInstance } from 'fastify'
-import { Counter, Gauge, Registry, collectDefaultMetrics } from 'prom-client'
+import { Counter, Gauge, Registry } from 'prom-client'
 import * as z from 'zod'
 import { messageOf } from '../../base/errors.ts'
+import { collectProcessMetrics } from '../../base/process-metrics.ts'
 import { CertificateError, expiryOf, readPem, watchPem } from '../../http/net/certificate.ts'
 import { Conditions } from '../../model/conditions.ts'
 import type { Log } from '../../base/log.ts'
@@ -109,7 +110,7 @@ export async function startWebhook(settings: WebhookSettings, log: Log): Promise
 function createMetrics() {
   const registry = new Registry()
   const registers = [registry]
-  collectDefaultMetrics({ register: registry })
+  collectProcessMetrics(registry)
   return {
     registry,
     reviews: new Counter({

@@ -11,6 +11,7 @@ import {
 } from 'node:fs'
 import path from 'node:path'
 import { CLI } from '../../support/built.ts'
+import { releasedCli } from '../../support/releases.ts'
 import { CACHE } from '../../support/tools.ts'
 
 /** A Node.js that runs what is measured. */
@@ -64,12 +65,31 @@ function installRuntime(version: string, base: string, say: (message: string) =>
     }
   }
 
+  const node = path.join(home, 'bin/node')
+  const modules = path.join(home, 'sidecar/node_modules')
   const sidecar = path.join(base, version)
-  rmSync(sidecar, { recursive: true, force: true })
+  const cli = copyProgram('.', sidecar, modules)
+  // As the build of the image does.
+  run(node, ['deploy/release/warm-up.js', sidecar])
+  return { version, node, cli }
+}
+
+/** The last release, on the Node.js of `runtime`. */
+export async function releaseOn(runtime: Runtime): Promise<Runtime> {
+  const cli = await releasedCli()
+  if (runtime === OWN) return { ...OWN, cli }
+  const sidecar = path.resolve(runtime.cli, '../..')
+  const modules = path.join(sidecar, 'node_modules')
+  return { ...runtime, cli: copyProgram(path.resolve(cli, '../..'), `${sidecar}-release`, modules) }
+}
+
+/** Returns the path of the copy's `cli.js`. */
+function copyProgram(from: string, to: string, modules: string): string {
+  rmSync(to, { recursive: true, force: true })
   for (const part of ['dist', 'package.json'])
-    cpSync(part, path.join(sidecar, part), { recursive: true })
-  symlinkSync(path.join(home, 'sidecar/node_modules'), path.join(sidecar, 'node_modules'))
-  return { version, node: path.join(home, 'bin/node'), cli: path.join(sidecar, 'dist/cli.js') }
+    cpSync(path.join(from, part), path.join(to, part), { recursive: true })
+  symlinkSync(modules, path.join(to, 'node_modules'))
+  return path.join(to, 'dist/cli.js')
 }
 
 function run(command: string, args: readonly string[], env = process.env): string {

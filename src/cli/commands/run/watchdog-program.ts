@@ -17,9 +17,12 @@ for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGU
   process.on(signal, () => undefined)
 }
 process.stdout.write('ready')
-const [runId = '', pid] = (await text(process.stdin)).trim().split(' ')
-// Processes are found by searching their environment for the id, so an empty id would match all of
-// them.
-if (!/^[\da-f-]{36}$/.test(runId)) throw new Error('Only "fencing-proxy run" starts this program.')
-const commandPid = pid === undefined ? undefined : Number(pid)
-await new Processes(runId, commandPid, Number(watchdogPid)).end(Number(graceMs))
+void text(process.stdin).then((input) => {
+  const [runId = '', pid] = input.trim().split(' ')
+  // Processes are found by searching their environment for the id, so an empty id would match all
+  // of them.
+  if (!/^[\da-f-]{36}$/.test(runId))
+    throw new Error('Only "fencing-proxy run" starts this program.')
+  const commandPid = pid === undefined ? undefined : Number(pid)
+  return new Processes(runId, commandPid, Number(watchdogPid)).end(Number(graceMs))
+})
