@@ -209,6 +209,11 @@ paths:
                     - string
                     - 'null'
                   description: A new TTL, for this and all later renewals.
+                done:
+                  type:
+                    - boolean
+                    - 'null'
+                  description: Makes this the last renewal. Until the TTL has passed, others see the work as done.
       responses:
         '200':
           description: OK
@@ -1128,6 +1133,7 @@ components:
         - token
         - number
         - ttl
+        - maxTtl
       properties:
         lease:
           type: string
@@ -1143,6 +1149,12 @@ components:
         ttl:
           type: string
           description: A whole number with one of the units ms, s, m and h.
+        maxTtl:
+          type: string
+          description: The longest TTL that a renewal may ask for.
+        done:
+          type: boolean
+          description: The lease has become a done record.
     LeaseProblem:
       description: Every refusal (RFC 9457). `detail` says what to do.
       type: object
@@ -1169,6 +1181,9 @@ components:
         holder:
           type: string
           description: "In a 409: the name of the scope's holder, if it has one."
+        done:
+          type: boolean
+          description: 'In a 409: that holder has finished its work.'
         hint:
           type: string
           description: What to do next.
@@ -1191,6 +1206,9 @@ components:
         remaining:
           type: string
           description: The time until it expires, unless it is renewed.
+        done:
+          type: boolean
+          description: The holder has finished its work.
     StorePlace:
       type: object
       required:
@@ -1304,6 +1322,9 @@ components:
           description: When the holder last renewed the lease, or else when it was granted.
         until:
           type: string
+        done:
+          type: boolean
+          description: The holder has finished its work, and the lease only records that.
     AskView:
       type: object
       required:
@@ -1485,6 +1506,9 @@ components:
           type: string
         leasedUntil:
           type: string
+        done:
+          type: boolean
+          description: The holder has finished its work, and the lease only records that.
         raisedBy:
           $ref: '#/components/schemas/Raiser'
         lease:
@@ -2930,6 +2954,9 @@ components:
           type: string
         leasedUntil:
           type: string
+        done:
+          type: boolean
+          description: The holder has finished its work, and the lease only records that.
     ScopeList:
       description: '`GET /scopes`: a page of all scopes that have a mark, in the order of their names.'
       type: object

@@ -36,6 +36,8 @@ export interface ScopeRow {
   readonly settlingUntil: string | null
   readonly holder?: string | undefined
   readonly leasedUntil?: string | undefined
+  /** The holder has finished its work, and the lease only records that. */
+  readonly done?: boolean | undefined
 }
 
 /** `GET /scopes/{scope}`: all that is known about one scope. */
@@ -91,6 +93,8 @@ export interface LeaseView {
   /** When the holder last renewed the lease, or else when it was granted. */
   readonly heardAt: string
   readonly until: string
+  /** The holder has finished its work, and the lease only records that. */
+  readonly done?: boolean
 }
 
 export interface AskView {

@@ -41,9 +41,9 @@ export function findMatches(
   return groupBy(matches, ({ scope }) => scope).map(([best]) => best)
 }
 
-function namesInRow({ scope, holder }: ScopeRow): Match[] {
+function namesInRow({ scope, holder, done }: ScopeRow): Match[] {
   if (holder === undefined) return [{ scope, name: scope }]
-  const note = `held by ${readable(holder)}`
+  const note = `${done ? 'done' : 'held'} by ${readable(holder)}`
   return [scope, holder].map((name) => ({ scope, name, note }))
 }
 

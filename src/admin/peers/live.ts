@@ -127,7 +127,8 @@ export function readLive(sources: LiveSources, scope: string): Live | undefined 
   }
 }
 
-function describeLease(clock: Clock, { holder, token, ttlMs, grantedAt, until }: Lease): LeaseView {
+function describeLease(clock: Clock, lease: Lease): LeaseView {
+  const { holder, token, ttlMs, grantedAt, until, isDone } = lease
   return {
     holder,
     token: formatToken(token),
@@ -135,6 +136,7 @@ function describeLease(clock: Clock, { holder, token, ttlMs, grantedAt, until }:
     since: timeOf(clock, grantedAt),
     heardAt: timeOf(clock, Math.max(grantedAt, until - ttlMs)),
     until: timeOf(clock, until),
+    ...(isDone && { done: true }),
   }
 }
 

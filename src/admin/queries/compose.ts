@@ -63,6 +63,7 @@ function viewOf(
     waiting: waits.length + asking.length,
     settlingUntil: latest(settling.map(({ until }) => until)) ?? null,
     ...(lease !== undefined && { holder: lease.holder, leasedUntil: lease.until, lease }),
+    ...(lease?.done && { done: true }),
     ...(raisedBy !== undefined && { raisedBy }),
     asking,
     writes,
@@ -77,8 +78,9 @@ function latest(times: readonly string[]): string | undefined {
 }
 
 export function rowOf(view: ScopeView): ScopeRow {
-  const { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil } = view
-  return { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil }
+  const { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil, done } =
+    view
+  return { scope, mark, raisedAt, inFlight, waiting, settlingUntil, holder, leasedUntil, done }
 }
 
 /** Merges the histories of all replicas, newest first. */

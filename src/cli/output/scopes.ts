@@ -25,7 +25,7 @@ export function scopeTable(screen: Screen): (rows: readonly ScopeRow[], now: num
         row.scope,
         row.mark,
         ago(row.raisedAt, now),
-        row.holder ?? NOBODY,
+        row.done ? `done by ${row.holder}` : (row.holder ?? NOBODY),
         ahead(row.leasedUntil, now) || NOBODY,
         String(row.inFlight),
         row.waiting === 0 ? '0' : { text: String(row.waiting), is: 'wait' },
@@ -83,8 +83,10 @@ function obstacleOf(situation: Situation): [string, string] {
       return [NOBODY, `older writes in ${blocker.scope}`]
     case 'unseen':
       return [NOBODY, 'older writes, at another replica or from before a restart']
-    case 'lease':
-      return [blocker.lease.holder, `its lease ends ${ahead(blocker.lease.until, now)}`]
+    case 'lease': {
+      const { holder, done, until } = blocker.lease
+      return [holder, `its ${done ? 'done record' : 'lease'} ends ${ahead(until, now)}`]
+    }
     case undefined:
       return [NOBODY, '']
     default:

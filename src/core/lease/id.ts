@@ -26,3 +26,18 @@ export function hasRetryTag(id: string): boolean {
 export function haveSameRetryTag(a: string, b: string): boolean {
   return hasRetryTag(a) && a.slice(0, -RANDOM_LENGTH) === b.slice(0, -RANDOM_LENGTH)
 }
+
+/**
+ * Ends the stored id of a done record. No id contains a dot, and no client chooses an id. So the
+ * stores need no new format, and 2.0.0 reads the record as a lease that nobody renews.
+ */
+const DONE = '.done'
+
+export function storedIdOf(id: string, isDone: boolean): string {
+  return isDone ? id + DONE : id
+}
+
+export function parseStoredId(stored: string): { id: string; isDone: boolean } {
+  const isDone = stored.endsWith(DONE)
+  return { id: isDone ? stored.slice(0, -DONE.length) : stored, isDone }
+}

@@ -47,10 +47,12 @@ export function limitMsOf({ headers, body }: FastifyRequest): number {
 
 /** The TTL that a request asks for, in ms. */
 export function ttlOf(
-  { ttl }: RenewBody,
+  { ttl, done }: RenewBody,
   { minTtlMs, maxTtlMs }: LeaseEndpointSettings,
 ): number | InvalidTerms | undefined {
-  return typeof ttl === 'string' ? durationOf('ttl', ttl, minTtlMs, maxTtlMs) : undefined
+  // `minTtl` leaves time for renewals, which a done record does not need.
+  const minMs = done === true ? 1 : minTtlMs
+  return typeof ttl === 'string' ? durationOf('ttl', ttl, minMs, maxTtlMs) : undefined
 }
 
 function durationOf(

@@ -83,6 +83,7 @@ function lately({ view, now }: Situation, wanted: HistoryEvent): HistoryEntry[] 
 function onPresentState(situation: Situation): Advice[] {
   const { waiting, blocker } = situation
   const [first] = waiting
+  if (blocker?.is === 'lease' && blocker.lease.done) return onDone(situation, blocker)
   if (first !== undefined) {
     if (blocker !== undefined) return onWaiting(situation, first, blocker)
     return [nothing(`${first.who} gets the scope in a moment.`)]
@@ -208,6 +209,16 @@ function onLease(situation: Situation, { who }: Waiting, blocker: Behind<'lease'
       text: `If ${who} cannot wait, end the lease of ${holder}.`,
       why: `From then on, writes of ${holder} are refused.`,
       command: command('release', view.scope, blocker.lease.token),
+    },
+  ]
+}
+
+function onDone({ view }: Situation, { lease }: Behind<'lease'>): Advice[] {
+  return [
+    nothing('The record ends by itself.'),
+    {
+      text: 'To let the job run again now, end the record.',
+      command: command('release', view.scope, lease.token),
     },
   ]
 }

@@ -86,7 +86,7 @@ function ownedUntil({ view, owners }: Situation, owner: Owner): number | undefin
       event === 'raised_by_hand' && isOlder(owner.token, token) && !isOlder(view.mark, token),
   )
   const ends = [
-    view.lease?.token === owner.token ? undefined : owner.endedAt,
+    view.lease?.token === owner.token && !view.lease.done ? undefined : owner.endedAt,
     ...owners.slice(owners.indexOf(owner) + 1).map(({ tookOver }) => tookOver),
     ...raises.map(({ at }) => Date.parse(at)),
   ].filter((at) => at !== undefined)

@@ -224,7 +224,8 @@ function blockerOf(
   const heardAt = Math.min(now, heardFrom(view, owner, lease))
   const silentMs = now - heardAt
   const renews = Date.parse(lease.heardAt) - Date.parse(lease.since) > 1_000
-  const isSilent = silentMs > (renews || lease.ttlMs <= LONG_LEASE ? lease.ttlMs / 2 : SILENT)
+  const limitMs = renews || lease.ttlMs <= LONG_LEASE ? lease.ttlMs / 2 : SILENT
+  const isSilent = silentMs > limitMs && !lease.done
   return { is: 'lease', lease, heardAt, isSilent, unblockedBy: Date.parse(lease.until) }
 }
 

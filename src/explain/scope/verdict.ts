@@ -141,6 +141,11 @@ function behindSettle(
 
 function describeLease({ now }: Situation, blocker: Behind<'lease'>): RichText {
   const holder = strong(readable(blocker.lease.holder, 40))
+  if (blocker.lease.done)
+    return [
+      holder,
+      ` has done its work. That record keeps others out for another ${timeLeft(blocker.unblockedBy, now)}.`,
+    ]
   const holds = ` holds it for another ${timeLeft(blocker.unblockedBy, now)}, `
   const silence = duration(now - blocker.heardAt)
   return blocker.isSilent

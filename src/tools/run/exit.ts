@@ -31,3 +31,6 @@ export class RunError extends Error {
     this.exitCode = exitCode
   }
 }
+
+/** Ends a run while it may still be asking for a lease. */
+export class Interrupted extends RunError {}

@@ -29,9 +29,9 @@ export interface Ownership {
   readonly signal: AbortSignal
   /**
    * Releases the leases. If the proxy is unavailable, waits for it while the leases last, for up to
-   * a minute, or until `giveUp` is aborted.
+   * a minute, or until `giveUp` is aborted. `isDone` says that the job has succeeded.
    */
-  release(giveUp?: AbortSignal): Promise<void>
+  release(giveUp?: AbortSignal, isDone?: boolean): Promise<void>
 }
 
 /**
@@ -42,6 +42,7 @@ export async function own(
   settings: RunSettings,
   signal: AbortSignal,
   say: (message: string) => void,
+  transport?: typeof fetch,
 ): Promise<Ownership> {
   const { url, tokens, terms, client: options } = settings
   if (tokens !== undefined) {
@@ -55,11 +56,11 @@ export async function own(
     }
   }
   const notices = new WaitNotices(say)
-  // With `--conflict-exit-code 0`, a run that does not get the lease prints nothing. Any wait for
-  // other workers may end that way, so those waits are not reported either.
-  const isQuiet = settings.conflictExitCode === 0
+  // A run that leaves the job to another, and exits with 0, prints nothing. Any wait for other
+  // workers may end that way, so those waits are not reported either.
+  const isQuiet = settings.conflictExitCode === 0 || settings.onceWithinMs !== undefined
   const unreleased = new UnreleasedLeases()
-  const send = awaitingCancel(unreleased.tracking(createFetch(settings)), signal)
+  const send = awaitingCancel(unreleased.tracking(transport ?? createFetch(settings)), signal)
   // A lease is released only after the command has ended.
   const client = new FencingClient(url, {
     ...options,

@@ -13,11 +13,12 @@ import { STOP_SIGNALS, startChild } from './child.ts'
 import { withholdKeys } from './descriptors.ts'
 import { Drops } from './drops.ts'
 import { commandEnvironment } from './environment.ts'
-import { EXIT, RunError, exitCodeOf, type ExitStatus } from './exit.ts'
+import { EXIT, Interrupted, RunError, exitCodeOf, type ExitStatus } from './exit.ts'
 import { Forwarder } from './forwarder.ts'
 import { Leftovers, listAddresses } from './leftovers.ts'
 import { listen } from './listener.ts'
 import { describeNesting } from './nesting.ts'
+import { Once } from './once.ts'
 import { Outcomes } from './outcomes.ts'
 import { CANCEL_WITHIN_MS, describe, own, type Ownership } from './ownership.ts'
 import { hasNestedUrl, hasOuterUrl, replaceUrl } from './placeholder.ts'
@@ -83,8 +84,8 @@ async function runCommand(
     return await runAsOwner({ command, settings, watchdog, descriptors, interrupted, say })
   } catch (error) {
     if (!(error instanceof RunError)) throw error
-    // An error exits with 0 only because of --conflict-exit-code. Print nothing then, because cron
-    // would mail the message.
+    // An error exits with 0 only because of --conflict-exit-code or --once-within. Print nothing
+    // then, because cron would mail the message.
     if (error.exitCode !== 0) say(error.message)
     if (error instanceof Interrupted) {
       // The client cancels its pending request in the background, in case the lease was just
@@ -100,8 +101,6 @@ async function runCommand(
     await watchdog?.close()
   }
 }
-
-class Interrupted extends RunError {}
 
 function takeSignals({ hooks, stopSignal }: Host): AbortSignal {
   const interrupted = new AbortController()
@@ -124,13 +123,20 @@ async function runAsOwner(run: Run): Promise<ExitStatus> {
   const { settings, interrupted, say } = run
   const warning = await describeNesting(process.env, settings)
   if (warning !== undefined) say(warning)
-  const ownership = await own(settings, interrupted, say)
+  const ownership = await (settings.onceWithinMs === undefined
+    ? own(settings, interrupted, say)
+    : new Once(settings, settings.onceWithinMs).own(interrupted, say))
   const cutShort = new AbortController()
+  let isDone = false
   try {
-    return await supervise(run, ownership, cutShort)
+    const status = await supervise(run, ownership, cutShort)
+    // A command may exit with 0 after a signal, without having finished. That may still be pending.
+    await nextTurn()
+    isDone = status === 0 && !interrupted.aborted
+    return status
   } finally {
     const giveUp = AbortSignal.any([interrupted, cutShort.signal])
-    await ownership.release(giveUp).catch((error: unknown) => {
+    await ownership.release(giveUp, isDone).catch((error: unknown) => {
       say(`the lease was not released, and will expire. ${describe(asError(error))}`)
     })
   }

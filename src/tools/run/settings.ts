@@ -16,6 +16,7 @@ export interface RunFlags {
   readonly scope: readonly string[]
   readonly ttl?: string
   readonly wait?: string
+  readonly onceWithin?: string
   readonly holder?: string
   readonly grace: string
   readonly maxTime?: string
@@ -47,6 +48,7 @@ export interface RunSettings {
   readonly tokens: readonly ScopedToken[] | undefined
   /** How long a claim may take in all, if the user has said so. */
   readonly takeoverTimeoutMs: number | undefined
+  readonly onceWithinMs: number | undefined
   readonly graceMs: number
   readonly maxTimeMs: number | undefined
   readonly conflictExitCode: number
@@ -56,11 +58,11 @@ export interface RunSettings {
 
 const MAX_KEY_FILE_BYTES = 1_000_000
 
-const LEASE_FLAGS = ['ttl', 'wait', 'holder', 'conflictExitCode', 'prefix'] as const
+const LEASE_FLAGS = ['ttl', 'wait', 'onceWithin', 'holder', 'conflictExitCode', 'prefix'] as const
 
 /** @throws RunError that names the invalid flag. */
 export async function readSettings(flags: RunFlags, env: NodeJS.ProcessEnv): Promise<RunSettings> {
-  const { scope: scopes, ttl, wait, prefix, tokenHeader, takeoverTimeout } = flags
+  const { scope: scopes, ttl, prefix, tokenHeader, takeoverTimeout } = flags
   const { holder = `${hostname()} (pid ${process.pid})`, conflictExitCode = `${EXIT.held}` } = flags
   const url = URL.canParse(flags.url) ? new URL(flags.url) : undefined
   if (url === undefined || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/`) {
@@ -81,6 +83,7 @@ export async function readSettings(flags: RunFlags, env: NodeJS.ProcessEnv): Pro
   for (const name of ['ttl', 'wait'] as const) durationOf(name, flags[name] ?? '0s')
   const maxTimeMs = flags.maxTime === undefined ? undefined : durationOf('maxTime', flags.maxTime)
   if (maxTimeMs === 0) refuse('maxTime', 'must be above 0; leave it out for no limit')
+  const { onceWithinMs, wait } = readPeriod(flags)
   return {
     url,
     listen: flags.listen === undefined ? undefined : parseListen(flags.listen),
@@ -91,12 +94,23 @@ export async function readSettings(flags: RunFlags, env: NodeJS.ProcessEnv): Pro
     tokens: tokensOf(flags),
     takeoverTimeoutMs:
       takeoverTimeout === undefined ? undefined : durationOf('takeoverTimeout', takeoverTimeout),
+    onceWithinMs,
     graceMs: durationOf('grace', flags.grace),
     maxTimeMs,
     conflictExitCode: Number(conflictExitCode),
     isHttpProxy: flags.httpProxy ?? false,
     isSingleChild: flags.singleChild ?? false,
   }
+}
+
+/** Reads `--once-within`, and the `--wait` that goes with it. */
+function readPeriod({ onceWithin, wait }: RunFlags) {
+  if (onceWithin === undefined) return { onceWithinMs: undefined, wait }
+  const onceWithinMs = durationOf('onceWithin', onceWithin)
+  if (onceWithinMs === 0) refuse('onceWithin', 'must be above 0')
+  if (wait !== undefined && durationOf('wait', wait) >= onceWithinMs)
+    refuse('wait', 'must be below --once-within, or a waiting run would repeat the job')
+  return { onceWithinMs, wait: wait ?? `${Math.floor(onceWithinMs / 2)}ms` }
 }
 
 /** Formats `flag` once for each value, quoted for a shell. */

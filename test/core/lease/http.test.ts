@@ -102,7 +102,7 @@ describe('the interface of leases', () => {
     assert.match(body.lease, /^[A-Za-z0-9_-]{24}$/)
     assert.match(body.token, /^1~[A-Za-z0-9_-]{22}$/)
     const { lease, token } = body
-    assert.deepEqual(body, { lease, scope: SCOPE, token, number: '1', ttl: '10s' })
+    assert.deepEqual(body, { lease, scope: SCOPE, token, number: '1', ttl: '10s', maxTtl: '1h' })
     assert.equal(response.headers['location'], `/_fencing/leases/${body.lease}`)
   })
 

@@ -144,7 +144,7 @@ describe('the operations', () => {
     const leader = await startLeader()
     const { exchange, grant } = leader.ask({ scope: '/A', holder: 'first' })
     const { lease, ...rest } = await grant
-    assert.deepEqual(rest, { scope: '/a', token: '1~key/a', number: '1', ttl: '15s' })
+    assert.deepEqual(rest, { scope: '/a', token: '1~key/a', number: '1', ttl: '15s', maxTtl: '1m' })
     assert.deepEqual(
       [exchange.status, exchange.headers],
       [201, { location: `/_fencing/leases/${lease}` }],

@@ -41,6 +41,12 @@ export function renew(port: number, lease: string, ask: Ask = {}): Promise<HttpR
   return request(port, { method: 'POST', path: `/_fencing/leases/${lease}/renew`, ...ask })
 }
 
+/** Makes a lease a done record, and fails if that is refused. */
+export async function finish(port: number, lease: string, ttl: string): Promise<void> {
+  const body = JSON.stringify({ ttl, done: true })
+  assert.match((await renew(port, lease, { headers: JSON_BODY, body })).body, /"done":true/)
+}
+
 export function release(port: number, lease: string, ask: Ask = {}): Promise<HttpResponse> {
   return request(port, { method: 'DELETE', path: `/_fencing/leases/${lease}`, ...ask })
 }

@@ -3,11 +3,17 @@ import { describe, test } from 'node:test'
 import { FencingClient, LeaseUnavailableError } from '../../../src/client/client.ts'
 import { told } from '../../support/admin/ask.ts'
 import { CLI } from '../../support/built.ts'
-import { leased, lookUp, release, renew } from '../../support/lease/asks.ts'
+import { leased, lookUp, release, renew, type Leased } from '../../support/lease/asks.ts'
 import { until } from '../../support/poll.ts'
 import { write } from '../../support/request.ts'
 import { lackingHistory, releasedCli } from '../../support/releases.ts'
 import { overEach, startFleet } from '../replicas/fleet.ts'
+
+/** A leader of the last release sends no `maxTtl`. */
+async function assertRenews(port: number, grant: Leased): Promise<void> {
+  const renewed = told(await renew(port, grant.lease)) as Leased
+  assert.deepEqual({ ...renewed, maxTtl: '' }, { ...grant, maxTtl: '' })
+}
 
 describe('beside the last release', { skip: lackingHistory() }, async () => {
   const released = await releasedCli()
@@ -25,7 +31,7 @@ describe('beside the last release', { skip: lackingHistory() }, async () => {
       ]
       const useAll = async () => {
         for (const grant of grants) {
-          assert.deepEqual(told(await renew(old.port, grant.lease)), grant)
+          await assertRenews(old.port, grant)
           assert.equal((await write(old.port, grant.token, { path: grant.scope })).status, 200)
         }
       }
@@ -90,7 +96,7 @@ describe('beside the last release, under load', { skip: lackingHistory() }, asyn
         const stopping = until(() => fleet.begun.length > before + 9).then(() => child.kill())
         await Promise.all([stopping, ...['/jobs/1', '/jobs/2', '/jobs/3'].map(work)])
         assert.equal((await ended).code, 0)
-        assert.deepEqual(told(await renew(next.port, held.lease)), held)
+        await assertRenews(next.port, held)
         leader = next
       }
     })

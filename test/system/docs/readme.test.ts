@@ -132,7 +132,7 @@ test('with --leases the proxy grants the lease that the manual asks for', async 
   const response = await ask(LEASE, port)
   assert.match(
     response,
-    /^HTTP\/1\.1 201 [^]*"scope":"\/jobs\/17","token":"1~[\w-]{22}","number":"1","ttl":"15s"}/,
+    /^HTTP\/1\.1 201 [^]*"scope":"\/jobs\/17","token":"1~[\w-]{22}","number":"1","ttl":"15s","maxTtl":"24h"}/,
   )
 })
 

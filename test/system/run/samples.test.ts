@@ -4,7 +4,6 @@ import { once } from 'node:events'
 import { symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { describe, test, type TestContext } from 'node:test'
-import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { CronJob } from 'kubernetes-models/batch/v1'
 import { parse } from 'yaml'
@@ -15,8 +14,6 @@ import { freePort } from '../../support/free-port.ts'
 import { temporaryFolder } from '../../support/folder.ts'
 import { until } from '../../support/poll.ts'
 import { startProxy } from '../../support/proxy.ts'
-import { request } from '../../support/request.ts'
-import { startUpstream } from '../../support/upstream.ts'
 import { lacking } from '../../support/needs.ts'
 
 /** `run` as its page describes it. */
@@ -83,11 +80,8 @@ for (const [name, command] of Object.entries(COMMANDS)) {
   })
 }
 
-/** A crontab sample's command, with a quarter of its times. */
 const commandOf = (name: string) =>
-  (captures(sample(name), /^(?:[\d*]+ ){5}(.*)$/gm)[0] ?? assert.fail(name))
-    .replace(/(--wait|--ttl) (\d+)m/g, (_, flag, minutes) => `${flag} ${Number(minutes) * 15}s`)
-    .replace(/sleep (\d+)/, (_, seconds) => `sleep ${Number(seconds) / 4}`)
+  captures(sample(name), /^(?:[\d*]+ ){5}(.*)$/gm)[0] ?? assert.fail(name)
 
 describe('cron jobs that start while the proxy is down', { skip }, () => {
   /** Starts the proxy when every machine has failed to reach it. */
@@ -115,62 +109,9 @@ describe('cron jobs that start while the proxy is down', { skip }, () => {
     assert.deepEqual(await runOn(t, 2, commandOf('cron-machines')), { codes: [0, 0], writes: 1 })
   })
 
-  test('run once on two machines, even if the job fails', async (t) => {
-    const command = commandOf('cron-machines').replace('/result', '/result && false')
-    const { codes, writes } = await runOn(t, 2, command)
-    assert.deepEqual([codes.sort(), writes], [[0, 1], 1])
-  })
-
-  test('run twice on two machines if the sleep is shorter than the wait', async (t) => {
-    const command = commandOf('cron-machines').replace(/sleep [\d.]+/, 'sleep 1')
-    assert.deepEqual(await runOn(t, 2, command), { codes: [0, 0], writes: 2 })
-  })
-})
-
-describe('the cron job for several machines, during its sleep', { skip }, () => {
-  /** Resolves when one machine has written, and another waits. All times are quartered. */
-  async function startTwo(t: TestContext) {
-    const { url, seen } = await startUpstream(t)
-    const [port, folder, options] = [
-      await freePort(),
-      await temporaryFolder(t),
-      await prepareJob(t),
-    ]
-    const settings = { leases: { defaultTtlMs: 15_000 / 4 }, listen: { host: '127.0.0.1', port } }
-    const start = () => startProxy(t, url, settings, {}, folder)
-    const proxy = await start()
-    const script = commandOf('cron-machines').replace('proxy-host:8080', `127.0.0.1:${port}`)
-    const startJob = () => {
-      const child = spawn('sh', ['-c', `exec ${script}`], options)
-      t.after(() => child.kill())
-      return { child, code: once(child, 'close').then(() => child.exitCode) }
-    }
-    const first = startJob()
-    await until(() => seen[0]?.complete === true)
-    const second = startJob()
-    const scopes = () => request(proxy.adminPort, { path: '/scopes' })
-    await until(async () => (await scopes()).body.includes('"waiting":1'))
-    return { proxy, start, seen, first, second }
-  }
-
-  test('is not repeated if the proxy is away for 20 seconds', async (t) => {
-    const { proxy, start, seen, first, second } = await startTwo(t)
-    await proxy.close()
-    await delay(20_000 / 4)
-    await start()
-    assert.deepEqual([await first.code, await second.code, seen.length], [0, 0, 1])
-  })
-
-  test('is skipped by the others if its machine dies', async (t) => {
-    const { seen, first, second } = await startTwo(t)
-    first.child.kill('SIGKILL')
-    assert.deepEqual([await second.code, seen.length], [0, 1])
-  })
-
-  test('is repeated if its run is stopped', async (t) => {
-    const { seen, first } = await startTwo(t)
-    first.child.kill('SIGTERM')
-    await until(() => seen.length === 2)
+  test('run on both of two machines if the job fails', async (t) => {
+    const command = commandOf('cron-machines').replace(/ -- (.*)/, " -- sh -c '$1 && false'")
+    assert.deepEqual(await runOn(t, 2, command), { codes: [1, 1], writes: 2 })
   })
 })
 

@@ -22,6 +22,10 @@ test('an invalid flag is a usage error that names it', async () => {
     [{ token: [''] }, /^--token/],
     [{ token: ['1', '2'] }, /once for each --scope/],
     [{ token: ['1'], wait: '1m' }, /^--wait cannot be used with --token/],
+    [{ token: ['1'], onceWithin: '1h' }, /^--once-within cannot be used with --token/],
+    [{ onceWithin: '0s' }, /^--once-within must be above 0/],
+    [{ onceWithin: '1' }, /^--once-within must be a duration/],
+    [{ onceWithin: '1h', wait: '60m' }, /^--wait must be below --once-within/],
     [{ host: 'http://api' }, /^--host/],
     ...[
       '0.0.0.0:8081',
@@ -41,6 +45,10 @@ test('an invalid flag is a usage error that names it', async () => {
   for (const [flags, message] of cases) {
     await assert.rejects(readSettings({ ...FLAGS, ...flags }, {}), { exitCode: 2, message })
   }
+})
+
+test('--wait defaults to half of --once-within', async () => {
+  assert.equal((await readSettings({ ...FLAGS, onceWithin: '1m' }, {})).terms.wait, '30000ms')
 })
 
 async function environment(flags: Partial<RunFlags>, env: NodeJS.ProcessEnv) {
