@@ -29,6 +29,12 @@ paths:
         - {}
         - key: []
         - certificate: []
+      parameters:
+        - name: Prefer
+          in: header
+          description: wait=N limits the wait for older writes to N seconds, unless the key wait is longer.
+          schema:
+            type: string
       requestBody:
         required: true
         content:
@@ -60,7 +66,7 @@ paths:
                   type:
                     - string
                     - 'null'
-                  description: 'How long to queue behind the holder, such as 1m. Default: 0s.'
+                  description: 'How long to wait for the scope, such as 1m. Default: 0s.'
                 retrySecret:
                   type:
                     - string

@@ -29,6 +29,13 @@ const CHECKED = {
   properties: { refusal: { type: 'object', description: 'What has changed, and the ways on.' } },
 }
 const TEXT = { type: 'string' }
+const PREFER = {
+  name: 'Prefer',
+  in: 'header',
+  description:
+    'wait=N limits the wait for older writes to N seconds, unless the key wait is longer.',
+  schema: TEXT,
+}
 
 const types = new TypeSchemas(
   [
@@ -276,7 +283,7 @@ function inputsOf({ route, schema }: Operation) {
     required: querystring?.required.includes(name),
     schema,
   }))
-  const parameters = [...inPath, ...inQuery]
+  const parameters = [...inPath, ...inQuery, ...(schema === lease.ACQUIRE ? [PREFER] : [])]
   return {
     parameters: parameters.length > 0 ? parameters : undefined,
     requestBody: body && {
