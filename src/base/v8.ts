@@ -21,8 +21,8 @@ import { setFlagsFromString } from 'node:v8'
 
 /**
  * Sets V8 flags. They affect the whole process, so only the commands that run a server call this,
- * and only once they listen. After a flag has changed, Node rejects the code cache of its built-in
- * modules, which would slow the start by a sixth on Node 24.
+ * and only once their threads have loaded. After a flag has changed, Node rejects the code cache of
+ * its built-in modules, which would slow the start by a sixth on Node 24.
  */
 export function tuneV8(): void {
   // When many requests wait at once, V8 concludes that their objects are long-lived, and from then

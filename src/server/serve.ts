@@ -17,6 +17,8 @@ export interface Running {
   readonly died: Promise<Error>
   /** Resolves when the proxy first finds that it has no store. It goes on looking for one. */
   readonly lackedStore: Promise<Error>
+  /** Resolves when the history's thread, which starts in the background, has loaded its code. */
+  readonly loaded: Promise<void>
   /**
    * Stops gracefully. After `shutdownDelay`, waits up to `shutdownTimeout` for the requests in
    * progress. `drain.ts` describes when new requests are refused. Then closes, and records in the
@@ -88,6 +90,7 @@ export async function serve(
     addresses,
     died,
     lackedStore,
+    loaded: components.recording.started(),
     reload: (next) => reloader.reload(next),
     close: () => (stopped ??= stop(components, stopEvents)),
     halt() {
