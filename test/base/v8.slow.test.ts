@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { test, type TestContext } from 'node:test'
 import { cachedDataVersionTag } from 'node:v8'
 import { CLI } from '../support/built.ts'
+import { temporaryFolder } from '../support/folder.ts'
 import { startProxy } from '../support/proxy.ts'
 import { write } from '../support/request.ts'
 import { startUpstream } from '../support/upstream.ts'
@@ -26,7 +27,8 @@ async function serveWith(t: TestContext, ...options: string[]) {
   const upstream = await startUpstream(t)
   const report = `--import=data:text/javascript,${encodeURIComponent(REPORT)}`
   const command = [process.execPath, '--allow-natives-syntax', report, ...options, CLI]
-  const program = await startProgram(t, upstream.url, { command })
+  // With a folder, this waits for the history, after which the flags are set.
+  const program = await startProgram(t, upstream.url, { command, folder: await temporaryFolder(t) })
   assert.equal((await write(program.port, 1)).status, 200)
   program.child.kill('SIGTERM')
   await program.ended

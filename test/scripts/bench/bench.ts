@@ -78,6 +78,7 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
   // This folder is beside the compiled tests, so it is on the same disk as the checkout.
   const base = fileURLToPath(new URL('../../../bench', import.meta.url))
   const effort = isQuick ? QUICK : FULL
+  const runtimesOf = () => (isQuick ? [OWN] : findRuntimes(base, say))
   pinThisProcess()
   const origin = `${new Date().toISOString().slice(0, 10)}. ${describeMachine()}`
   const programs = new Programs(base)
@@ -85,7 +86,7 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
     const { port } = await startUpstream(programs)
     const parts: Record<Part, () => Promise<Report>> = {
       async servers() {
-        const runtimes = isQuick ? [OWN] : findRuntimes(base, say)
+        const runtimes = runtimesOf()
         const results: Result[] = []
         for (const name of Object.keys(SITUATIONS) as SituationName[]) {
           say(`  ${name}`)
@@ -101,7 +102,7 @@ async function bench(isQuick: boolean, isSaved: boolean, only?: string): Promise
       },
       declare: () => declare(programs, port, effort),
       features: () => features(programs, port, effort),
-      commands: () => commands(programs, port, effort),
+      commands: () => commands(programs, runtimesOf(), port, effort),
       uploads: () => uploads(programs, effort),
       shared() {
         // Replicas and stores inherit both cores.

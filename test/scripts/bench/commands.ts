@@ -1,18 +1,19 @@
-/** Compares the start and the short commands with those of the latest release. */
+/** Compares the start, the short commands and an idle proxy with those of the latest release. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { text } from 'node:stream/consumers'
+import { setTimeout as delay } from 'node:timers/promises'
 import { stringify } from 'yaml'
-import { LAST_RELEASE as RELEASE, releasedCli } from '../../support/releases.ts'
+import { LAST_RELEASE as RELEASE } from '../../support/releases.ts'
 import { withRoutes } from './features.ts'
 import { median, number, ratio, table } from './figures.ts'
 import type { Report } from './page.ts'
-import { CORES, cpuUsOf, ENV, type Programs } from './programs.ts'
+import { CORES, cpuUsOf, ENV, residentMiBOf, type Programs } from './programs.ts'
 import type { Effort } from './rounds.ts'
 import { RUN_ROUTES } from './run.ts'
-import { OWN, type Runtime } from './runtime.ts'
+import { OWN, releaseOn, type Runtime } from './runtime.ts'
 import { startSidecar, type Server } from './servers.ts'
 
 interface Cost {
@@ -25,10 +26,62 @@ type Task = () => Promise<Cost>
 
 export async function commands(
   programs: Programs,
+  runtimes: readonly Runtime[],
   upstreamPort: number,
-  { rounds }: Effort,
+  effort: Effort,
   workloads = 1000,
 ): Promise<Report> {
+  const parts = []
+  for (const runtime of runtimes) {
+    const [installed, manner] =
+      runtime === OWN ? [{ ...OWN, options: [] }, 'from npm'] : [runtime, 'in the image']
+    const release = await releaseOn(installed)
+    parts.push(
+      `Times on one core and Node.js ${runtime.version}, as ${manner}, against release ${RELEASE}. The start ends with the response to the first write.`,
+      await compareTasks(programs, [installed, release], upstreamPort, effort, workloads),
+      await compareIdle(programs, [installed, release], upstreamPort, effort),
+    )
+  }
+  return { figures: parts.join('\n\n') }
+}
+
+/** This build, and the last release. */
+type Builds = readonly [Runtime, Runtime]
+
+async function compareIdle(
+  programs: Programs,
+  builds: Builds,
+  upstreamPort: number,
+  { idleSeconds, pauseSeconds }: Effort,
+): Promise<string> {
+  const proxies: Server[] = []
+  for (const build of builds) proxies.push(await withRoutes(1, build)(programs, upstreamPort))
+  const pids = proxies.map(({ processes }) => processes.map(({ pid = 0 }) => pid))
+  await delay(idleSeconds * 1000)
+  const usedUs = pids.map(cpuUsOf)
+  await delay(pauseSeconds * 1000)
+  const figures = {
+    'CPU ms each second': pids.map(
+      (own, i) => (cpuUsOf(own) - (usedUs[i] ?? 0)) / 1000 / pauseSeconds,
+    ),
+    'resident MiB': pids.map(residentMiBOf),
+  }
+  await programs.stop(proxies.flatMap(({ processes }) => processes))
+  const rows = Object.entries(figures).map(([name, [now = NaN, before = NaN]]) => [
+    name,
+    number(now, 1),
+    number(now / before, 2),
+  ])
+  return table(['an idle proxy', 'now', 'ratio'], rows)
+}
+
+async function compareTasks(
+  programs: Programs,
+  [current, release]: Builds,
+  upstreamPort: number,
+  { rounds }: Effort,
+  workloads: number,
+): Promise<string> {
   const proxies: Server[] = []
   const [one, many] = [writeWorkloads(programs, 1), writeWorkloads(programs, workloads)]
 
@@ -61,8 +114,8 @@ export async function commands(
     ]
   }
 
-  const own = await tasksOf(OWN)
-  const released = new Map(await tasksOf({ ...OWN, cli: await releasedCli() }))
+  const own = await tasksOf(current)
+  const released = new Map(await tasksOf(release))
   const rows = []
   for (const [name, task] of own) {
     const [now = [], before = []] = await takeTurns([task, released.get(name) as Task], rounds)
@@ -70,15 +123,11 @@ export async function commands(
       const [values = [], bases = []] = [now, before].map((all) => all.map((cost) => cost[figure]))
       return [number(median(values), 0), ratio(values, bases)]
     })
-    rows.push([name, ...columns, '1.00'])
+    rows.push([name, ...columns])
   }
   await programs.stop(proxies.flatMap(({ processes }) => processes))
 
-  return {
-    figures: `Times on one core and Node.js ${OWN.version}, against release ${RELEASE}. The start ends with the response to the first write.
-
-${table(['', 'elapsed ms', 'ratio', 'CPU ms', 'ratio', 'target'], rows)}`,
-  }
+  return table(['', 'elapsed ms', 'ratio', 'CPU ms', 'ratio'], rows)
 }
 
 /** Returns the costs of each task. A first round fills the page cache, and does not count. */

@@ -20,6 +20,8 @@ export interface Runtime {
   readonly node: string
   /** The sidecar's program, with an SQLite that is compiled for this version. */
   readonly cli: string
+  /** The sidecar's options for Node.js, in place of the image's. */
+  readonly options?: readonly string[]
 }
 
 /** The Node.js that runs the benchmark itself. */
@@ -77,7 +79,7 @@ function installRuntime(version: string, base: string, say: (message: string) =>
 /** The last release, on the Node.js of `runtime`. */
 export async function releaseOn(runtime: Runtime): Promise<Runtime> {
   const cli = await releasedCli()
-  if (runtime === OWN) return { ...OWN, cli }
+  if (runtime.node === OWN.node) return { ...runtime, cli }
   const sidecar = path.resolve(runtime.cli, '../..')
   const modules = path.join(sidecar, 'node_modules')
   return { ...runtime, cli: copyProgram(path.resolve(cli, '../..'), `${sidecar}-release`, modules) }

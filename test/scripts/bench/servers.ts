@@ -69,7 +69,7 @@ export interface Setup {
 }
 
 export function startSidecar(
-  { node, cli }: Runtime,
+  { node, cli, options = FLAGS }: Runtime,
   { marks = 1, routes = [JOBS], leases }: Setup = {},
 ): Start {
   return async (programs, upstreamPort) => {
@@ -80,7 +80,7 @@ export function startSidecar(
     createMissingStore({ path: path.join(data, 'fence.db') })
     const start = async () => {
       const [port, admin] = [await freePort(), await freePort()]
-      const serve = [...FLAGS, cli, 'serve']
+      const serve = [...options, cli, 'serve']
       const flags = [
         `--config=${config}`,
         `--data=${data}`,

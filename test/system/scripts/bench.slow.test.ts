@@ -86,8 +86,9 @@ test(
     const programs = new Programs(await temporaryFolder(t))
     t.after(() => programs.close())
     const { port } = await startUpstream(programs)
-    const { figures } = await commands(programs, port, { ...EFFORT, rounds: 1 }, 2)
-    assert.equal(captures(figures, /^\| (.*?)(?: \| [\d,.]+){5} \|$/gm).length, 6, figures)
+    const { figures } = await commands(programs, [OWN], port, { ...EFFORT, rounds: 1 }, 2)
+    assert.equal(captures(figures, /^\| (.*?)(?: \| [\d,.]+){4} \|$/gm).length, 6, figures)
+    assert.match(figures, /^\| resident MiB( \| [\d.]+){2} \|$/m)
   },
 )
 
