@@ -15,9 +15,9 @@ tags:
   - name: probes
     description: On the admin port, for anyone.
   - name: queries
-    description: On the admin port, for the local machine.
+    description: On the admin port, for the local machine. With a POST below /_fencing/operator on the data port, operators can use each of these.
   - name: commands
-    description: Only on the Unix socket admin.sock in the data directory.
+    description: On the Unix socket admin.sock in the data directory. With a POST below /_fencing/operator on the data port, operators can use /release and /unblock, without `by`.
 paths:
   /_fencing/leases:
     post:
@@ -1295,7 +1295,7 @@ components:
           type: string
         by:
           type: string
-          description: For a manual change, the operator's system user.
+          description: For a manual change, the operator's name or system user.
         requestId:
           type: string
         remote:
@@ -1354,7 +1354,7 @@ components:
           type: string
         by:
           type: string
-          description: For a manual change, the operator's system user.
+          description: For a manual change, the operator's name or system user.
         requestId:
           type: string
         remote:
@@ -2991,7 +2991,7 @@ components:
           type: string
           description: Why the list is incomplete. Either a replica does not respond, or the store does not. Without the store, only the scopes in memory are listed.
     Raised:
-      description: '`POST /release` and `POST /raise`, which only the admin socket serves.'
+      description: '`POST /release` and `POST /raise`.'
       type: object
       required:
         - scope

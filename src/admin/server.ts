@@ -21,6 +21,8 @@ import { askHolder } from './socket-holder.ts'
 export interface Admin {
   /** The admin port. */
   readonly server: Server
+  /** Handles a request from any listener. */
+  readonly handle: RequestListener
   /**
    * Opens the socket in the data directory. A failure is logged, and the proxy runs without the
    * socket.
@@ -37,12 +39,13 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
   const failures = new LastingFailures(clock)
   const context = { ...dependencies, marks: new Marks(store, clock, conditions.place), failures }
   const probes = createProbes(context)
-  const listeners = new AdminListeners((req, res) => {
+  const handle: RequestListener = (req, res) => {
     void respond(req, res).catch((error: unknown) => {
       const problem = reportFailure(log, error)
       send(res, { status: 500, type: 'application/problem+json', body: JSON.stringify(problem) })
     })
-  })
+  }
+  const listeners = new AdminListeners(handle)
 
   // Read now, because an upgrade may replace the files.
   const page = readPage(PAGE)
@@ -57,8 +60,8 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
       send(res, await probe(listeners.isFromSocket(req)))
       return
     }
-    const handle = await (routes ??= createRoutes(context, listeners, page))
-    handle(req, res)
+    const route = await (routes ??= createRoutes(context, listeners, page))
+    route(req, res)
   }
 
   const openSocket = async (data: string) => {
@@ -87,6 +90,7 @@ export function createAdmin(dependencies: AdminDependencies): Admin {
 
   return {
     server: listeners.port,
+    handle,
     async openSocket() {
       const config = dependencies.config()
       const { data } = config

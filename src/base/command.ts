@@ -14,7 +14,12 @@ export interface Place {
   readonly proxy?: readonly string[] | undefined
   /** For a command that opens the store itself. */
   readonly store?: readonly string[] | undefined
+  /** For one of the `REMOTE_COMMANDS`, if the reader has used `--url`. */
+  readonly remote?: readonly string[] | undefined
 }
+
+/** The commands that take `--url`. */
+export const REMOTE_COMMANDS = ['status', 'scopes', 'show', 'history', 'release', 'unblock']
 
 /** A message of one line, with the commands in it. */
 export type Line = readonly (string | Command)[]
@@ -27,7 +32,8 @@ export function commandLine(command: Command | string, place: Place = {}): strin
   return ['fencing-proxy', name, start, rest].filter(Boolean).join(' ')
 }
 
-function flagsOf(name: string, { proxy = [], store = [] }: Place): readonly string[] {
+function flagsOf(name: string, { proxy = [], store = [], remote }: Place): readonly string[] {
+  if (remote !== undefined && REMOTE_COMMANDS.includes(name)) return remote
   // These two work on a shared store, and have no `--data`.
   if (name === 'store migrate' || name === 'store schema')
     return store[0] === '--config' ? store.slice(0, 2) : []

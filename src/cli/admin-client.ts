@@ -45,25 +45,35 @@ export interface AdminRequest {
   readonly timeoutMs?: number
 }
 
-const TIMEOUT_MS = 10_000
+export const TIMEOUT_MS = 10_000
 
 const NOT_RUNNING = new Set<string | undefined>(['ENOENT', 'ENOTDIR', 'ECONNREFUSED'])
 const NOT_CONNECTED = new Set([...NOT_RUNNING, 'EACCES', 'EPERM'])
 
-export class AdminClient {
-  /** The data directories to try, in order. The first in which a proxy listens is used. */
-  readonly #folders: readonly DataFolder[]
-
-  constructor(folders: readonly DataFolder[]) {
-    this.#folders = folders
-  }
+export abstract class ProxyClient {
+  /** Resolves to the response stream. Rejects with a `CommandError`. */
+  abstract open(options: AdminRequest): Promise<IncomingMessage>
 
   /** Resolves to one of the types in src/explain/views.ts. Rejects with a `CommandError`. */
   async ask(options: AdminRequest): Promise<unknown> {
     return readJson(await this.open(options))
   }
 
-  /** Resolves to the response stream. Rejects with a `CommandError`. */
+  /** The time by the proxy's clock, to which the times in its responses refer. */
+  now(): Promise<number> {
+    return Promise.resolve(Date.now())
+  }
+}
+
+export class AdminClient extends ProxyClient {
+  /** The data directories to try, in order. The first in which a proxy listens is used. */
+  readonly #folders: readonly DataFolder[]
+
+  constructor(folders: readonly DataFolder[]) {
+    super()
+    this.#folders = folders
+  }
+
   async open(options: AdminRequest): Promise<IncomingMessage> {
     const failures: { socket: string; error: unknown }[] = []
     for (const { path } of this.#folders) {
@@ -154,12 +164,13 @@ function ownerOf(socket: string): string {
   }
 }
 
-async function problemIn(response: IncomingMessage): Promise<Problem> {
+export async function problemIn(response: IncomingMessage): Promise<Problem & { type?: string }> {
   const status = response.statusCode ?? 0
   const body = await text(response).catch(() => '')
   try {
-    const { title, detail } = JSON.parse(body) as Partial<Problem>
-    if (typeof title === 'string' && typeof detail === 'string') return { title, detail, status }
+    const { type, title, detail } = JSON.parse(body) as Record<string, unknown>
+    if (typeof title === 'string' && typeof detail === 'string')
+      return { type: String(type), title, detail, status }
   } catch {
     // The body is truncated, or did not come from the proxy.
   }

@@ -1,5 +1,6 @@
 import { resolve } from 'node:path'
 import type { Place } from '../base/command.ts'
+import type { CredentialFlags } from '../tools/run/settings.ts'
 
 interface Flags {
   readonly config?: string | undefined
@@ -10,6 +11,13 @@ interface Flags {
 export function placeOf({ config, data }: Flags): Place {
   const flags = [...flag('config', config), ...flag('data', data)]
   return { proxy: flags, store: flags }
+}
+
+/** The place of a command with `--url`. */
+export function remotePlaceOf(url: string, flags: CredentialFlags): Place {
+  const { keyFile, tlsCa, tlsCert, tlsKey } = flags
+  const files = { 'key-file': keyFile, 'tls-ca': tlsCa, 'tls-cert': tlsCert, 'tls-key': tlsKey }
+  return { remote: ['--url', url, ...Object.entries(files).flatMap((one) => flag(...one))] }
 }
 
 function flag(name: string, path: string | undefined): string[] {

@@ -1,4 +1,4 @@
-/** The settings that decide who may own a scope, with which tokens, and from which web pages. */
+/** The settings that decide who may own a scope or operate the proxy, with which tokens, and from which web pages. */
 import * as z from 'zod'
 import { formatToken, parseToken, type Token } from '../model/token.ts'
 import { file, list, mapping, origin, report } from './values.ts'
@@ -9,34 +9,49 @@ const CERTIFICATE =
 const PREFIX =
   'must be the beginning of a scope, in whole segments and without * or {name}, such as /invoices; / covers every scope'
 
-const client = mapping({
+const credentials = {
   name: z.string({ error: NAME }).regex(/^[\w.@-]{1,64}$/, { error: NAME }),
   keyFile: file().exactOptional(),
   certificate: z.string({ error: CERTIFICATE }).regex(/\S/, { error: CERTIFICATE }).exactOptional(),
-  scopes: list(
-    z.string({ error: PREFIX }).regex(/^[^*{}]+$/, { error: PREFIX }),
-    'must be a list of scope prefixes, such as [/invoices], or [/] for every scope',
-  ),
-}).superRefine(({ keyFile, certificate }, context) => {
-  if (keyFile === undefined && certificate === undefined) {
-    report(context, ['keyFile'], 'must be given, unless the client has a certificate')
-  } else if (keyFile !== undefined && certificate !== undefined) {
-    const message = 'must not be given with keyFile; to accept either, list two clients'
-    report(context, ['certificate'], message)
-  }
-})
+}
 
-export const clients = z
-  .array(client, {
-    error: 'must be a list of clients, each with name, scopes, and keyFile or certificate',
+interface Entry {
+  readonly name: string
+  readonly keyFile?: string
+  readonly certificate?: string
+}
+
+/** Each entry has a name of its own, and either keys or a certificate. */
+function listOf<T extends Entry, I>(noun: string, keys: string, entry: z.ZodType<T, I>) {
+  const checked = entry.superRefine(({ keyFile, certificate }, context) => {
+    if (keyFile === undefined && certificate === undefined) {
+      report(context, ['keyFile'], `must be given, unless the ${noun} has a certificate`)
+    } else if (keyFile !== undefined && certificate !== undefined) {
+      const message = `must not be given with keyFile; to accept either, list two ${noun}s`
+      report(context, ['certificate'], message)
+    }
   })
-  .superRefine((all, context) => {
+  const error = `must be a list of ${noun}s, each with ${keys}, and keyFile or certificate`
+  return z.array(checked, { error }).superRefine((all, context) => {
     const names = new Set<string>()
     for (const [i, { name }] of all.entries()) {
-      if (names.has(name)) report(context, [i, 'name'], 'must differ from that of other clients')
+      if (names.has(name)) report(context, [i, 'name'], `must differ from that of other ${noun}s`)
       names.add(name)
     }
   })
+}
+
+const scopes = list(
+  z.string({ error: PREFIX }).regex(/^[^*{}]+$/, { error: PREFIX }),
+  'must be a list of scope prefixes, such as [/invoices], or [/] for every scope',
+)
+
+export const clients = listOf('client', 'name, scopes', mapping({ ...credentials, scopes }))
+
+export const operators = listOf('operator', 'a name', mapping(credentials))
+
+/** The settings that list keys and certificates. */
+export const ACCESS_LISTS = ['clients', 'operators'] as const
 
 const MAX_TOKEN = "must be a token, such as '4294967295' or '1.4294967295'"
 

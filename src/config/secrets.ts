@@ -17,6 +17,7 @@ const FILES = [
   'upstream.tls.cert',
   'upstream.tls.key',
   'clients.keyFile',
+  'operators.keyFile',
   'store.passwordFile',
   'store.secret',
   'store.tls.ca',

@@ -73,10 +73,16 @@ export const MOST_ENTRIES = 200
 /** The header of `GET /history` that says why entries are missing. Its value is percent-encoded. */
 export const TROUBLE_HEADER = 'fencing-trouble'
 
+/** On the data port, an operator sends a POST to this path, followed by that of the admin API. */
+export const OPERATOR_PATH = '/_fencing/operator'
+
+/** The header of each response to an operator that has the proxy's time. No upstream can set it. */
+export const TIME_HEADER = 'fencing-time'
+
 /** Who raised a mark, as stored with the mark. */
 export interface Raiser {
   readonly holder?: string
-  /** For a manual change, the operator's system user. */
+  /** For a manual change, the operator's name or system user. */
   readonly by?: string
   readonly requestId?: string
   readonly remote?: string
@@ -255,7 +261,7 @@ export interface ReplicaView {
   readonly trouble?: string
 }
 
-/** `POST /release` and `POST /raise`, which only the admin socket serves. */
+/** `POST /release` and `POST /raise`. */
 export interface Raised {
   readonly scope: string
   readonly mark: string

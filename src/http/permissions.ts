@@ -1,4 +1,4 @@
-/** Decides who may own a scope, by the setting `clients`. */
+/** Decides who may own a scope, by the setting `clients`, and who is one of the `operators`. */
 import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import type { Clients } from './client.ts'
@@ -31,7 +31,8 @@ interface ClientSettings {
   readonly name: string
   readonly keyFile?: string
   readonly certificate?: string
-  readonly scopes: readonly string[]
+  /** An operator has none. */
+  readonly scopes?: readonly string[]
 }
 
 interface Client {
@@ -52,7 +53,7 @@ export class Permissions {
   readonly #clients: readonly Client[]
 
   constructor(clients: readonly ClientSettings[], keys: ClientKeys) {
-    this.#clients = clients.map(({ name, keyFile = '', certificate, scopes }) => ({
+    this.#clients = clients.map(({ name, keyFile = '', certificate, scopes = [] }) => ({
       name,
       certificate,
       digests: (keys.get(keyFile) ?? []).map((digest) => Buffer.from(digest)),
@@ -68,6 +69,11 @@ export class Permissions {
     const clients = this.#authenticate(credentials)
     const denied = wanted.find(({ scope }) => !clients.some((client) => covers(client, scope)))
     return denied && { ...denied, detail: explain(credentials, clients) }
+  }
+
+  /** The name of the entry with this key, or else with this certificate. */
+  nameOf({ keyDigest, identity }: Credentials): string | undefined {
+    return (this.#authenticate({ keyDigest })[0] ?? this.#authenticate({ identity })[0])?.name
   }
 
   /**

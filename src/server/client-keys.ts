@@ -1,5 +1,5 @@
 /**
- * Reads and watches the key files of `clients`. The files are polled, because Kubernetes replaces a
+ * Reads and watches the key files of `clients` and `operators`. The files are polled, because Kubernetes replaces a
  * mounted Secret by swapping a symbolic link in its path. Other modules get only digests of the
  * keys.
  */
@@ -9,6 +9,7 @@ import type { Conditions } from '../model/conditions.ts'
 import { codeOf } from '../base/errors.ts'
 import { readAsciiFile } from '../base/regular-file.ts'
 import { describePath, readFailure } from '../base/secrets.ts'
+import { ACCESS_LISTS } from '../config/access.ts'
 import type { Config } from '../config/config.ts'
 import { hashKey, type ClientKeys } from '../http/permissions.ts'
 import { StartError } from './errors.ts'
@@ -24,14 +25,19 @@ interface KeyFile {
   readonly error?: string
 }
 
+function* keyFilesOf(config: Config) {
+  for (const list of ACCESS_LISTS) {
+    for (const [i, { keyFile }] of config[list]?.entries() ?? [])
+      if (keyFile !== undefined) yield { setting: `${list}[${i}].keyFile`, keyFile }
+  }
+}
+
 /** Rejects with a `StartError`. An empty file is valid: all keys of its client are revoked. */
-export async function readClientKeys({ clients = [] }: Config): Promise<ClientKeys> {
+export async function readClientKeys(config: Config): Promise<ClientKeys> {
   const keys = new Map<string, readonly string[]>()
-  for (const [i, { keyFile }] of clients.entries()) {
-    if (keyFile === undefined) continue
+  for (const { setting, keyFile } of keyFilesOf(config)) {
     const { digests = [], error } = await readKeyFile(keyFile)
-    if (error !== undefined)
-      throw new StartError(`clients[${i}].keyFile: ${describePath(keyFile, error)}`)
+    if (error !== undefined) throw new StartError(`${setting}: ${describePath(keyFile, error)}`)
     keys.set(keyFile, digests)
   }
   return keys
@@ -41,12 +47,10 @@ export async function readClientKeys({ clients = [] }: Config): Promise<ClientKe
  * Lists problems with the key files, for the `check` command. They are only warnings, because the
  * files may be on another machine.
  */
-export async function keyFileWarnings({ clients = [] }: Config): Promise<string[]> {
+export async function keyFileWarnings(config: Config): Promise<string[]> {
   const warnings: string[] = []
-  for (const [i, { keyFile }] of clients.entries()) {
-    if (keyFile === undefined) continue
+  for (const { setting, keyFile } of keyFilesOf(config)) {
     const { digests, error } = await readKeyFile(keyFile)
-    const setting = `clients[${i}].keyFile`
     if (error !== undefined)
       warnings.push(
         `${setting}: ${describePath(keyFile, error)}. The proxy cannot start until this is fixed.`,

@@ -103,9 +103,17 @@ async function outputOf(t: TestContext, file: object | string, env = {}): Promis
   return [yamlOf(settings), ...(await checkWarnings(config)), await served(t, config)].join('\n')
 }
 
-async function served(t: TestContext, { upstream, tls, clients, store }: Config): Promise<string> {
+async function served(
+  t: TestContext,
+  { upstream, tls, clients, operators, store }: Config,
+): Promise<string> {
   if (store.type === 'sqlite') {
-    const overrides = { tls, clients, ...(upstream.tls && { upstream: { tls: upstream.tls } }) }
+    const overrides = {
+      tls,
+      clients,
+      operators,
+      ...(upstream.tls && { upstream: { tls: upstream.tls } }),
+    }
     return failureOf(startProxy(t, upstream.url, overrides))
   }
   const proxy = await startProxy(t, upstream.url, { store, shutdownTimeoutMs: 0 })
@@ -170,12 +178,14 @@ describe('no output contains a secret that is given in place of a path', () => {
     })
   }
 
-  test('clients[].keyFile', async (t) => {
+  test('clients[].keyFile and operators[].keyFile', async (t) => {
     const { base } = await setUp(t)
     // Node has another error for a path with NUL.
     for (const keyFile of [...SECRETS, `${MARK}\0`]) {
       const clients = [{ name: 'a', keyFile, scopes: ['/'] }]
       assertSafe(await outputOf(t, { ...base, clients }), `keyFile: .* ${UNREADABLE}`)
+      const operators = [{ name: 'a', keyFile }]
+      assertSafe(await outputOf(t, { ...base, operators }), `keyFile: .* ${UNREADABLE}`)
     }
   })
 

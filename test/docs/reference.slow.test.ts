@@ -26,13 +26,13 @@ const load = (settings: object) =>
 function settingsAt(path: readonly string[], type: string): string[] {
   const settings = path.reduceRight<object>(
     (inner, key) =>
-      key === 'routes' || key === 'clients'
+      ['routes', 'clients', 'operators'].includes(key)
         ? { [key]: [inner] }
         : { [key]: key === 'store' ? { type, ...inner } : inner },
     { noSuchKey: 1 },
   )
   const [keys] = captures(JSON.stringify(load(settings)), /known here are ([\w, ]+)/g)
-  if (keys === undefined) return [path.join('.').replace(/^(routes|clients)\./, '$1[].')]
+  if (keys === undefined) return [path.join('.').replace(/^(routes|clients|operators)\./, '$1[].')]
   return keys.split(', ').flatMap((key) => settingsAt([...path, key], type))
 }
 

@@ -55,7 +55,7 @@ const HEAD = `# Every key of a proxy with SQLite. Only upstream.url and routes a
 `
 
 /** The mere presence of these sections turns a feature on. */
-const OFF = /^(leases|clients)\b/
+const OFF = /^(leases|clients|operators)\b/
 
 /** Shared stores have their own samples. */
 export const SAMPLE_SETTINGS = [...SETTINGS].filter(

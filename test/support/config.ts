@@ -49,13 +49,14 @@ export type Overrides = {
   [
     K in Exclude<
       keyof Config,
-      'store' | 'listen' | 'tls' | 'clients' | 'cors' | 'observe' | 'podAddresses'
+      'store' | 'listen' | 'tls' | 'clients' | 'operators' | 'cors' | 'observe' | 'podAddresses'
     >
   ]?: Config[K] extends readonly unknown[] ? Config[K] : Partial<NonNullable<Config[K]>>
 } & {
   listen?: Config['listen']
   tls?: Config['tls']
   clients?: Config['clients']
+  operators?: Config['operators']
   cors?: Config['cors']
   observe?: Config['observe']
   podAddresses?: Config['podAddresses']
@@ -91,6 +92,7 @@ export function configFor(url: string, dataFolder: string, overrides: Overrides 
     },
     token: { header: 'Fencing-Token', ...overrides.token },
     clients: overrides.clients,
+    operators: overrides.operators,
     cors: overrides.cors,
     ...(overrides.observe && { observe: overrides.observe }),
     ...(overrides.podAddresses && { podAddresses: overrides.podAddresses }),

@@ -152,7 +152,7 @@ export function createDataPort(
   { settings, clock, store, isShared, replica, barrier, fence, seals, openWrites, holds }: Core,
   leasing: Leasing,
   telemetry: Telemetry,
-  peerEndpoints: readonly Endpoint[],
+  adminEndpoints: readonly Endpoint[],
   addresses: ReturnType<typeof listenAddressesOf>['data'],
 ) {
   const { config, certificates } = settings.current
@@ -168,7 +168,7 @@ export function createDataPort(
       blockageOf(barrier, write, replica.status.settlingMsIn(write.scope), clock.now()),
     mayContinue: isShared ? () => replica.isValid : undefined,
   }
-  const endpoints = [...peerEndpoints, leasing?.endpoint ?? LEASES_OFF]
+  const endpoints = [...adminEndpoints, leasing?.endpoint ?? LEASES_OFF]
   const report = new Report(telemetry, () => settings.current)
   const proxy = new Proxy(() => settings.current, fencing, endpoints, report)
   const listeners = addresses.map((address) => ({

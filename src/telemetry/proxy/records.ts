@@ -72,12 +72,12 @@ export function recordInvalid(
   { recorder, clients }: Pick<ReportDependencies, 'recorder' | 'clients'>,
   req: IncomingMessage,
   reason: string,
-  isForLeases = false,
+  isForProxy = false,
 ): void {
   const { remote, client = remote } = clients.of(req)
   const request = { reason, method: req.method, sender: client }
   recorder.recordInvalid(request, new RequestHeaders(req.rawHeaders))
-  if (!isForLeases) countIfWrite(recorder, req.method)
+  if (!isForProxy) countIfWrite(recorder, req.method)
 }
 
 /** Counts an invalid request as a refused write, unless its method shows that it only reads. */

@@ -304,8 +304,9 @@ export class Report implements ProxyEvents {
       () => clients.of(req),
     )
     // Refusals during a stop are not recorded, because they say nothing about the next run.
-    if (problem !== 'stopping')
-      recordInvalid(this.#deps, req, details.detail ?? titleOf(problem), problem === 'leases-off')
+    if (problem === 'stopping') return
+    const isForProxy = problem === 'leases-off' || problem === 'not-an-operator'
+    recordInvalid(this.#deps, req, details.detail ?? titleOf(problem), isForProxy)
   }
 }
 

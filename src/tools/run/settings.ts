@@ -11,7 +11,15 @@ import { CertificateError, readPem, type Pem } from '../../http/net/certificate.
 import { EXIT, RunError } from './exit.ts'
 import { hasSocketTables } from './proc.ts'
 
-export interface RunFlags {
+/** The commands with `--url` share these with `run`. */
+export interface CredentialFlags {
+  readonly keyFile?: string
+  readonly tlsCa?: string
+  readonly tlsCert?: string
+  readonly tlsKey?: string
+}
+
+export interface RunFlags extends CredentialFlags {
   readonly url: string
   readonly scope: readonly string[]
   readonly ttl?: string
@@ -26,10 +34,6 @@ export interface RunFlags {
   readonly listen?: string
   readonly httpProxy?: true
   readonly host?: string | true
-  readonly keyFile?: string
-  readonly tlsCa?: string
-  readonly tlsCert?: string
-  readonly tlsKey?: string
   readonly prefix?: string
   readonly tokenHeader: string
   readonly takeoverTimeout?: string
@@ -64,10 +68,7 @@ const LEASE_FLAGS = ['ttl', 'wait', 'onceWithin', 'holder', 'conflictExitCode', 
 export async function readSettings(flags: RunFlags, env: NodeJS.ProcessEnv): Promise<RunSettings> {
   const { scope: scopes, ttl, prefix, tokenHeader, takeoverTimeout } = flags
   const { holder = `${hostname()} (pid ${process.pid})`, conflictExitCode = `${EXIT.held}` } = flags
-  const url = URL.canParse(flags.url) ? new URL(flags.url) : undefined
-  if (url === undefined || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/`) {
-    refuse('url', 'must have only a scheme, host and port, such as http://127.0.0.1:8080')
-  }
+  const url = parseUrl(flags.url)
   const host = flags.host === true ? url.host : flags.host
   if (host !== undefined && !/^([\w.-]+|\[[\da-f:.]+\])(:\d+)?$/i.test(host)) {
     refuse('host', 'must be a host with an optional port, such as api.example.com')
@@ -118,6 +119,14 @@ export function repeatFlag(flag: string, values: readonly string[]): string {
   return values.map((value) => `${flag} ${quoted(value)}`).join(' ')
 }
 
+export function parseUrl(text: string): URL {
+  const url = URL.canParse(text) ? new URL(text) : undefined
+  if (url === undefined || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/`) {
+    refuse('url', 'must have only a scheme, host and port, such as http://127.0.0.1:8080')
+  }
+  return url
+}
+
 function parseListen(address: string): URL {
   const url = `http://${address}`
   if (!/^(127(\.(0|[1-9]\d*)){3}|\[::1\]|localhost):\d+$/.test(address) || !URL.canParse(url))
@@ -153,7 +162,7 @@ function tokensOf(flags: RunFlags): ScopedToken[] | undefined {
   })
 }
 
-function readKey({ keyFile }: RunFlags, env: NodeJS.ProcessEnv): string | undefined {
+export function readKey({ keyFile }: CredentialFlags, env: NodeJS.ProcessEnv): string | undefined {
   const key = keyFile === undefined ? env['FENCING_KEY']?.trim() : firstKeyIn(keyFile)
   if (key === undefined || isKey(key)) return key
   const source = keyFile === undefined ? 'FENCING_KEY' : '--key-file'
@@ -175,8 +184,8 @@ function firstKeyIn(file: string): string {
   }
 }
 
-async function readTls(
-  { tlsCa: ca, tlsCert: cert, tlsKey: key }: RunFlags,
+export async function readTls(
+  { tlsCa: ca, tlsCert: cert, tlsKey: key }: CredentialFlags,
   url: URL,
 ): Promise<Pem> {
   if ((cert === undefined) !== (key === undefined))

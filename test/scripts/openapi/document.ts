@@ -242,6 +242,8 @@ const COMMANDS: Record<string, Operation> = {
 const DATA_PORT = 'http://127.0.0.1:8080'
 const ADMIN_PORT = 'http://127.0.0.1:9901'
 
+const FOR_OPERATORS = 'With a POST below /_fencing/operator on the data port, operators can use'
+
 const TAGS = [
   {
     name: 'leases',
@@ -259,13 +261,13 @@ const TAGS = [
     name: 'queries',
     operations: QUERIES,
     url: ADMIN_PORT,
-    description: 'On the admin port, for the local machine.',
+    description: `On the admin port, for the local machine. ${FOR_OPERATORS} each of these.`,
   },
   {
     name: 'commands',
     operations: COMMANDS,
     url: 'http://localhost',
-    description: 'Only on the Unix socket admin.sock in the data directory.',
+    description: `On the Unix socket admin.sock in the data directory. ${FOR_OPERATORS} /release and /unblock, without \`by\`.`,
   },
 ]
 

@@ -79,6 +79,12 @@ describe('the chart of the gateway', { skip }, () => {
     assert.equal(loaded.config.clients?.[0]?.name, 'billing')
     await assert.rejects(render(...client), /Name a Secret in clientKeys/)
     await assert.rejects(render('clientKeys={worker-keys}'), /keys alone restrict nobody/)
+    const operator = [
+      'config.operators[0].name=a',
+      'config.operators[0].keyFile=/run/client-keys/a',
+    ]
+    await render('clientKeys={operator-keys}', ...operator)
+    await assert.rejects(render(...operator), /Name a Secret in clientKeys/)
   })
 
   test('makes what the static manifest has, which also routes the old Service to the gateway', async () => {

@@ -5,6 +5,7 @@ import type { HistoryEntry } from '../../../src/evidence/history/history.ts'
 import type { Overview } from '../../../src/explain/views.ts'
 import { getJson } from '../../support/admin/ask.ts'
 import { CLI } from '../../support/built.ts'
+import { command as inProcess } from '../../support/cli/console.ts'
 import { command, stop } from '../../support/cli/operator.ts'
 import { assertLandsLast, FENCED, LATE, startLateApi } from '../../support/late-api.ts'
 import { leased, release } from '../../support/lease/asks.ts'
@@ -79,6 +80,17 @@ describe('the last release and this build', { skip: lackingHistory() }, async ()
       const { code, output } = await command(current, 'unblock /jobs/17 --yes')
       assert.match(output, /runs 2\.0\.0, which cannot end a wait/)
       assert.deepEqual([code, old.events('request_refused')], [1, []])
+    })
+
+    test('tell an operator that the release has no commands with --url, and forward nothing', async (t) => {
+      const fleet = await startFleet(t, server())
+      for (const settings of [{}, { leases: {}, store: server().store('remote') }]) {
+        const old = await fleet.join(settings, released)
+        const args = ['status', '--url', `http://127.0.0.1:${old.port}`]
+        const { failure } = await inProcess(args, { env: { FENCING_KEY: 'key' } })
+        assert.match(failure?.message ?? '', /older than 3\.0\.0/)
+      }
+      assert.deepEqual(fleet.begun, [])
     })
 
     test('keep a settle that this build recorded at its stop', async (t) => {

@@ -6,7 +6,7 @@ import type { Place } from '../../../base/command.ts'
 import type { Health } from '../../../explain/views.ts'
 import { describeBackup, saveBackup, TO_OUTPUT } from './backup-file.ts'
 import { showExplanation } from '../../output/explanation.ts'
-import { CommandError, RefusedError, AdminClient } from '../../admin-client.ts'
+import { CommandError, RefusedError, type ProxyClient } from '../../admin-client.ts'
 import type { AdminRun } from './run.ts'
 
 export async function backup(it: AdminRun, file: string, force: boolean): Promise<void> {
@@ -56,7 +56,7 @@ async function placeOfStore({ proxy, place }: AdminRun): Promise<Place> {
   }
 }
 
-async function openBackup(proxy: AdminClient): Promise<IncomingMessage> {
+async function openBackup(proxy: ProxyClient): Promise<IncomingMessage> {
   try {
     return await proxy.open({ path: '/backup', timeoutMs: COPY_MS })
   } catch (error) {

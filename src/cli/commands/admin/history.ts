@@ -5,7 +5,7 @@ import { nearest } from '../../../config/errors.ts'
 import { HISTORY_EVENTS, type HistoryEntry } from '../../../evidence/history/history.ts'
 import { historyLinesOf } from '../../../explain/scope/history-lines.ts'
 import { historyTable } from '../../output/history.ts'
-import { CommandError, AdminClient, readJson } from '../../admin-client.ts'
+import { CommandError, type ProxyClient, readJson } from '../../admin-client.ts'
 import {
   type AdminFlags,
   type AdminRun,
@@ -26,7 +26,7 @@ export async function listHistory(
   flags: HistoryFlags,
 ): Promise<void> {
   const { host } = it
-  const query = historyQuery(scope, flags)
+  const query = await historyQuery(it.proxy, scope, flags)
   const layOut = historyTable(host.screen, scope === undefined)
   let begins = '['
   let listed = 0
@@ -38,7 +38,8 @@ export async function listHistory(
   )) {
     troubles.add(trouble)
     if (flags.json) await host.print(begins + jsonItems(entries, listed))
-    else if (entries.length > 0) await host.print(layOut(historyLinesOf(entries), Date.now()))
+    else if (entries.length > 0)
+      await host.print(layOut(historyLinesOf(entries), await it.proxy.now()))
     begins = ''
     listed += entries.length
   }
@@ -54,14 +55,18 @@ export async function listHistory(
   }
 }
 
-function historyQuery(scope: string | undefined, { since, event }: HistoryFlags): URLSearchParams {
+async function historyQuery(
+  proxy: ProxyClient,
+  scope: string | undefined,
+  { since, event }: HistoryFlags,
+): Promise<URLSearchParams> {
   const query = new URLSearchParams()
   if (scope !== undefined) query.set('scope', scope)
   if (since !== undefined) {
     const ms = parseSpan(since)
     if (ms === undefined)
       throw new CommandError(`--since must be a time such as 10m, 2h or 3d, not "${since}"`, true)
-    query.set('since', new Date(Date.now() - ms).toISOString())
+    query.set('since', new Date((await proxy.now()) - ms).toISOString())
   }
   for (const name of event?.split(',') ?? []) {
     if (!EVENTS.includes(name)) throw new CommandError(unknownEvent(name), true)
@@ -75,7 +80,7 @@ export const EVENTS: readonly string[] = HISTORY_EVENTS
 const NEWEST = 200
 
 /** Yields one page with the newest entries or, if `all` is set, every page. */
-async function* historyPages(proxy: AdminClient, query: URLSearchParams, all: boolean) {
+async function* historyPages(proxy: ProxyClient, query: URLSearchParams, all: boolean) {
   query.set('limit', String(all ? PAGE_SIZE : NEWEST))
   let earlier = new Set<string>()
   for (;;) {
@@ -91,7 +96,7 @@ async function* historyPages(proxy: AdminClient, query: URLSearchParams, all: bo
 }
 
 /** One page of entries, and why some may be missing. */
-export async function askHistory(proxy: AdminClient, query: URLSearchParams) {
+export async function askHistory(proxy: ProxyClient, query: URLSearchParams) {
   const response = await proxy.open({ path: `/history?${query.toString()}` })
   const header = response.headers[TROUBLE_HEADER]
   const trouble = typeof header === 'string' ? decodeURIComponent(header) : undefined

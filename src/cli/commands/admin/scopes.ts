@@ -5,7 +5,7 @@ import { situationOf } from '../../../explain/scope/situation.ts'
 import { urgencyOf } from '../../../explain/scope/urgency.ts'
 import { command, duration } from '../../../explain/words.ts'
 import { sanitize, sanitizedJson } from '../../output/sanitize.ts'
-import { RefusedError, AdminClient } from '../../admin-client.ts'
+import { RefusedError, type ProxyClient } from '../../admin-client.ts'
 import { scopeTable, stuckTable } from '../../output/scopes.ts'
 import {
   type AdminFlags,
@@ -46,7 +46,7 @@ export async function listScopes(
         ? ''
         : `${JSON.stringify({ ...others, next: null }).slice(0, -1)},"scopes":[`
       await host.print(head + jsonItems(scopes, listed))
-    } else if (scopes.length > 0) await host.print(layOut(scopes, Date.now()))
+    } else if (scopes.length > 0) await host.print(layOut(scopes, await proxy.now()))
     listed += scopes.length
     troubles.add(list.trouble)
     query.set('after', next ?? '')
@@ -130,7 +130,7 @@ function routeWaitsOf({ findings }: Overview): string[] {
 }
 
 /** Returns why the history of some replica cannot be read, or undefined if all can be read. */
-async function historyTrouble(proxy: AdminClient): Promise<string | undefined> {
+async function historyTrouble(proxy: ProxyClient): Promise<string | undefined> {
   try {
     return (await askHistory(proxy, new URLSearchParams({ event: 'started', limit: '1' }))).trouble
   } catch (error) {

@@ -8,7 +8,7 @@ import { sanitize, sanitizedJson } from '../../output/sanitize.ts'
 import { RefusedError } from '../../admin-client.ts'
 import { showDiagnosis } from '../../output/show.ts'
 import { withStoreOf } from './status.ts'
-import { type AdminFlags, type AdminRun, noteTroubles, scopePath } from './run.ts'
+import { type AdminFlags, type AdminRun, noteTroubles, printAdvice, scopePath } from './run.ts'
 
 export async function show(it: AdminRun, scope: string, { json }: AdminFlags): Promise<void> {
   const { host, proxy } = it
@@ -23,10 +23,11 @@ export async function show(it: AdminRun, scope: string, { json }: AdminFlags): P
     return host.print(`${sanitizedJson(view)}\n`)
   }
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
-  const now = Date.now()
+  const now = await proxy.now()
   const diagnosis = diagnosisOf(view, scopeSettingsOf(overview), now)
   const status = describeScopeStatus(view, diagnosis.advice, overview)
-  await host.print(
+  await printAdvice(
+    it,
     showDiagnosis(view, diagnosis, status, withStoreOf(overview, it.place), host.screen, now),
   )
 }

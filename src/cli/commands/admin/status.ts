@@ -2,7 +2,7 @@
 import { commandLine, type Place } from '../../../base/command.ts'
 import { describeStatus, summarizeStatus } from '../../../explain/status/status.ts'
 import type { Overview } from '../../../explain/views.ts'
-import type { AdminClient } from '../../admin-client.ts'
+import type { ProxyClient } from '../../admin-client.ts'
 import type { Screen } from '../../output/layout.ts'
 import { sanitizedJson } from '../../output/sanitize.ts'
 import { showStatus } from '../../output/status.ts'
@@ -23,7 +23,7 @@ interface Options {
 
 /** Rejects with a `CommandError`. */
 export async function readStatus(
-  proxy: AdminClient,
+  proxy: ProxyClient,
   options: Options,
 ): Promise<{ readonly output: string; readonly needsAction: boolean }> {
   const overview = (await proxy.ask({ path: '/overview' })) as Overview
@@ -45,7 +45,8 @@ function format(overview: Overview, { json, verbose, screen, place: typed }: Opt
     : short
 }
 
-/** Only the proxy knows the flags that select its store. */
+/** Only the proxy knows the flags that select its store, or for `--url`, its data directory. */
 export function withStoreOf({ launch }: Overview, typed: Place): Place {
-  return { ...typed, store: launch?.storeFlags ?? typed.store }
+  const proxy = typed.remote === undefined ? typed.proxy : launch?.proxyFlags
+  return { ...typed, proxy, store: launch?.storeFlags ?? typed.store }
 }

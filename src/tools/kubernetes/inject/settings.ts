@@ -190,7 +190,7 @@ const Annotations = z
     if (given['client-keys'] !== undefined && given.config === undefined) {
       refuse(
         'client-keys',
-        'keys alone restrict nobody; set config to a ConfigMap whose config.yaml lists the clients',
+        'keys alone restrict nobody; set config to a ConfigMap whose config.yaml lists the clients or operators',
       )
     }
     const [source, ...others] = ROUTES.filter((key) => given[key] !== undefined)
