@@ -30,8 +30,9 @@ async function start(t: TestContext, takeoverTimeout?: string, overrides: Overri
 }
 
 test('with 0s, a worker skips a blocked scope after one request, and gets a free one', async (t) => {
-  const { client, preferred } = await start(t, '0s')
+  const { relay, client, preferred } = await start(t, '0s')
   await assert.rejects(client.acquire({ scope }), isBusy)
+  assert.match(String(relay.requests.at(-1)), /^DELETE/)
   assert.deepEqual(preferred, ['wait=0'])
   await client.withLease({ scope: '/jobs/18' }, () => undefined)
 })
@@ -48,9 +49,11 @@ test('the scopes of a group share the deadline', async (t) => {
 
 test('a longer wait wins', async (t) => {
   const { proxy, client, preferred } = await start(t, '0s')
-  const onWait = () => proxy.clock.skip(61_000)
-  await client.withLease({ scope, wait: '1m', onWait }, () => undefined)
-  assert.deepEqual(preferred, ['wait=0', 'wait=0'])
+  const working = client.withLease({ scope, wait: '1m', onWait: () => undefined }, () => undefined)
+  await until(() => preferred.length > 0)
+  proxy.clock.skip(61_000)
+  await working
+  assert.deepEqual(preferred, ['wait=60'])
 })
 
 test("the client asks again if the proxy's takeoverTimeout ends before its own", async (t) => {

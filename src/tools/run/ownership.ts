@@ -97,7 +97,8 @@ function adviceFor(
   { terms, client }: RunSettings,
   notices: WaitNotices,
 ): string {
-  if (isBusy(error) && client.takeoverTimeout !== undefined) return ` ${WAIT_LONGER}`
+  if (isBusy(error) && client.takeoverTimeout !== undefined && terms.wait === undefined)
+    return ` ${WAIT_LONGER}`
   if (error instanceof LeaseHeldError || isBusy(error)) return ' With run, use --wait.'
   if (hasTimedOut(error) && notices.isWaitingForWrites(error.scope))
     return ` The lease was waiting for an earlier write. ${WAIT_LONGER}`

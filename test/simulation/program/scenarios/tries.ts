@@ -92,6 +92,20 @@ export const TRIES: Scenarios = {
     },
   },
 
+  'a relayed request keeps its deadline when the leader dies, and its secret ends what is left': {
+    setup: SHARED,
+    async play(it) {
+      await block(it, it.carrier)
+      const retrySecret = 'a'.repeat(22)
+      const asking = ask(it, 'wait=20', { retrySecret })
+      await it.machine.sleep(5_000)
+      it.cluster.kill(it.leader)
+      assert.match(await asking, /^lease-busy after 2[01] s$/)
+      await it.send({ line: `DELETE /_fencing/leases/${retrySecret}?scope=/jobs/1` })
+      assert.equal((await it.send({ line: 'GET /_fencing/leases?scope=/jobs/1' })).status, 404)
+    },
+  },
+
   'a drain ends a try at once, and a request with a longer wait than takeoverTimeout outlasts it': {
     setup: { ...SINGLE, takeoverTimeout: 10, routes: [TASKS] },
     async play(it) {
