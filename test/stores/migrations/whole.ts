@@ -66,7 +66,7 @@ export async function assertRefusesStale(site: Site, fixture: string): Promise<v
 /** Checks the marks, the raiser, the lease, the issue floor and the spent token of a fixture that `site` contains. */
 export async function assertOpensWhole(site: Site, fixture: string): Promise<void> {
   const expected = expectedOf(fixture)
-  const { marks, raisedBy, held, pruned } = expected
+  const { marks, raisedBy, held, done, pruned } = expected
   const proxy = await site.start(CLI, { leases: {} }, clockOf(expected))
   assert.deepEqual(await marksOf(proxy), marks)
   assert.deepEqual((await getJson<ScopeView>(proxy, `/scopes${ONCE.path}`)).raisedBy, raisedBy)
@@ -76,6 +76,8 @@ export async function assertOpensWhole(site: Site, fixture: string): Promise<voi
   await until(async () => (await resultOf(proxy, 5, ONCE.path)) === 'unissued')
   if (held !== undefined)
     await assertLeaseGoesOn(proxy, held, held.token.includes('~') && !fixture.endsWith('-merged'))
+  if (done !== undefined)
+    assert.equal((await getJson<ScopeView>(proxy, `/scopes${done.scope}`)).done, true)
   if (pruned !== undefined) {
     assert.equal(await resultOf(proxy, pruned.token, pruned.scope), 'stale')
     assert.equal((await leased(proxy.port, { scope: pruned.scope })).number, '2')

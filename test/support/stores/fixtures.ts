@@ -19,6 +19,8 @@ export interface Expected {
   readonly raisedBy?: unknown
   /** A lease that was still held. */
   readonly held?: Pick<Leased, 'lease' | 'scope' | 'token'>
+  /** A lease that has become a done record. */
+  readonly done?: Leased
   /** A lease that a resume has ended. */
   readonly ended?: Leased
   /** A lease whose mark was pruned. */

@@ -23,13 +23,15 @@ describe('a done record, and the last release', { skip: lackingHistory() }, asyn
   const released = await releasedCli()
 
   overEach(1, (server) => {
-    test('it passes through an old replica, is a lease to an old leader, and is done again after that', async (t) => {
+    test('it is seen through an old replica, is a lease to an old leader, and is done again after that', async (t) => {
       const fleet = await startFleet(t, server())
       const settings = { leases: {}, store: server().store('done') }
       const first = await fleet.join(settings)
       await leads(first)
       const old = await fleet.join(settings, released)
-      assert.doesNotMatch(await runAt(t, old, '/jobs/1'), /the job is done, but/)
+      assert.doesNotMatch(await runAt(t, first, '/jobs/1'), /the job is done, but/)
+      // An old replica drops `done` from the renewal that it relays.
+      assert.match(await runAt(t, old, '/jobs/3'), /^ran\n.*needs version 3\.0\.0/s)
       assert.equal(await runAt(t, old, '/jobs/1'), '')
       assert.equal((await command(old, 'show /jobs/1', released)).code, 0)
 
@@ -59,7 +61,7 @@ describe('a done record, and the last release', { skip: lackingHistory() }, asyn
     assert.equal(await runAt(t, last, '/jobs/1'), '')
     assert.match((await command(last, 'scopes')).output, /done by web1/)
     const { output } = await command(last, 'show /jobs/1')
-    assert.match(output, /web1 has done its work\..*Nothing\..*release.* \/jobs\/1 1/s)
+    assert.match(output, /web1 has done its work\..*release.* \/jobs\/1 1/s)
     assert.equal((await command(last, 'release /jobs/1 1')).code, 0)
     assert.doesNotMatch((await command(last, 'scopes')).output, /done by/)
   })

@@ -91,7 +91,8 @@ describe('cron jobs that start while the proxy is down', { skip }, () => {
     const jobs = Array.from({ length: machines }, () => spawn('sh', ['-c', script], options))
     const ended = Promise.all(jobs.map((job) => once(job, 'close')))
     await Promise.all(jobs.map(({ stderr }) => once(stderr, 'data')))
-    const { upstream } = await startFence(t, { leases: {}, listen: { host: '127.0.0.1', port } })
+    const leases = { maxTtlMs: 86_400_000 }
+    const { upstream } = await startFence(t, { leases, listen: { host: '127.0.0.1', port } })
     await ended
     return { codes: jobs.map(({ exitCode }) => exitCode), writes: upstream.seen.length }
   }
