@@ -6,7 +6,7 @@ import { UNBLOCKED_SETTLE_MS } from '../model/settle.ts'
 import type { AdminContext } from './dependencies.ts'
 import type { OverridesDependencies } from './overrides.ts'
 import { askAll } from './peers/client.ts'
-import type { LiveSources } from './peers/live.ts'
+import { findLive, type LiveSources } from './peers/live.ts'
 
 export interface UnblockRequest {
   readonly scope: string
@@ -25,9 +25,11 @@ export interface UnblockedHere extends Pick<Unblocked, 'ended' | 'open' | 'crash
 
 /** Ends the waits that this replica's own writes cause. */
 export function unblockHere(
-  { barrier, openWrites, sessions, holds, history, log }: UnblockDependencies,
+  dependencies: UnblockDependencies,
   { scope, by }: UnblockRequest,
 ): UnblockedHere {
+  const { barrier, openWrites, sessions, holds, history, log } = dependencies
+  const hadWrites = barrier.state(scope).writes.length > 0
   const { ended, open } = barrier.unblock(scope, UNBLOCKED_SETTLE_MS)
   if (ended > 0) {
     // Otherwise the next stop would store the former time, and the wait would return.
@@ -36,7 +38,11 @@ export function unblockHere(
     history.note(line)
     log.warn(line, 'an operator has ended the wait for the writes of a scope; they can land late')
   }
-  const [crashMs, hold] = [sessions.settlingMsIn(scope), holds.of({ scope })?.cause]
+  // A change of the routes that waits only for the writes closed here ends with them.
+  const busy = () => findLive(dependencies, { which: 'busy', prefix: '', limit: 2 })
+  const cause = holds.of({ scope })?.cause
+  const isOver = cause === 'draining' && hadWrites && busy().every((one) => one === scope)
+  const [crashMs, hold] = [sessions.settlingMsIn(scope), isOver ? undefined : cause]
   return { ended, open, crashMs, hold, isTakenOver: barrier.hasOlder(scope) }
 }
 

@@ -220,3 +220,26 @@ test('for a response that never ends, status advises mode: pass and unblock, and
   assert.equal((await write(proxy.port, 42)).status, 200)
   assert.doesNotMatch((await runCommand(proxy, 'status')).output, /responseTimeout/)
 })
+
+test('after the reload for mode: pass, unblock and status name a watch in another scope that holds the route', async (t) => {
+  const { proxy } = await start(t)
+  await watch(t, proxy, 41)
+  const other = await connect(t, proxy.port)
+  other.send('POST /jobs/18/watch HTTP/1.1\r\nHost: api\r\nFencing-Token: 41\r\n\r\n')
+  await until(() => other.received.includes('event'))
+  proxy.clock.skip(5_000)
+  const pass = { ...ROUTE, path: '/jobs/{job}/watch', mode: 'pass' } as const
+  await proxy.running.reload({ ...proxy.config, routes: [pass, ROUTE] })
+
+  const { output, failure } = await runCommand(proxy, UNBLOCK)
+  assert.match(output, /ends in 5 s[^]*another reason \(draining\)/)
+  assert.equal(failure, '')
+  proxy.clock.skip(5_000)
+  await until(async () =>
+    /unblock .*--yes \/jobs\/18/.test((await runCommand(proxy, 'status')).output),
+  )
+  await until(async () => (await viewOf(proxy)).settling.length === 0)
+  assert.equal((await runCommand(proxy, 'unblock /jobs/18 --yes')).failure, undefined)
+  proxy.clock.skip(5_000)
+  assert.equal((await write(proxy.port, 42)).status, 200)
+})

@@ -47,9 +47,11 @@ test('the OpenAPI description is current; `npm run generate` rewrites it', () =>
 
 test('it has every route of both APIs', () => {
   const source = read('src/core/lease/routes.ts') + read('src/admin/routes.ts')
-  const routes = captures(source, /app\.(?:get|post|put|delete)\b[^(]*\(\s*['`]([^'`]+)/g).map(
-    (path) =>
-      path.replace('${prefix}', '/_fencing').replace(':lease', '{lease}').replace('*', '{scope}'),
+  const routes = captures(
+    source,
+    /(?:app\.(?:get|post|put|delete)\b[^(]*\(\s*| url: )['`]([^'`]+)/g,
+  ).map((path) =>
+    path.replace('${prefix}', '/_fencing').replace(':lease', '{lease}').replace('*', '{scope}'),
   )
   assert.deepEqual(
     new Set(Object.keys(paths)),
@@ -124,6 +126,7 @@ test('real responses of every operation match it', async (t) => {
   await Promise.all(pending)
   await expect('releaseScope', 200, command('/release', { scope, by: 'root' }))
   await expect('releaseScope', 409, command('/release', { scope, by: 'root' }))
+  await expect('unblockScope', 200, command('/unblock', { scope, by: 'root' }))
   await expect('raiseMark', 200, command('/raise', { scope: '/jobs/1', token: '9', by: 'root' }))
   const pruning = command('/prune', { prefix: '/', unusedForMs: 0, dryRun: true, by: 'root' })
   await expect('prune', 200, pruning)

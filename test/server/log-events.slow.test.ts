@@ -38,6 +38,7 @@ const MOMENTARY: Readonly<Record<string, string>> = {
   scopes_renamed: 'The wait ends by itself. While it lasts, routes_waiting reports it.',
   released_by_hand: 'An operator has just asked for it. If nobody can write, locked_out follows.',
   raised_by_hand: 'An operator has just asked for it. If nobody can write, locked_out follows.',
+  unblocked_by_hand: 'An operator has just asked for it, and was told the risk.',
   lease_renewal_failed: 'One holder came too late, and was told so.',
   input_ignored: 'It concerns one request, which has succeeded.',
   request_failed: 'It concerns one request, whose client got an error.',

@@ -49,6 +49,7 @@ export interface LiveSources {
   readonly barrier: Barrier
   readonly sessions: Pick<ReplicaStatus, 'settlingMsIn' | 'settlingScopes'>
   readonly leases: Leases | undefined
+  readonly renames: { readonly isDraining: boolean }
   readonly clock: Clock
 }
 
@@ -77,7 +78,7 @@ export function findLive(
 }
 
 function* scopesOf(
-  { barrier, sessions, leases, clock }: LiveSources,
+  { barrier, sessions, leases, renames, clock }: LiveSources,
   which: Search['which'],
 ): Iterable<string> {
   if (which === 'held') yield* leases?.heldScopes() ?? []
@@ -87,7 +88,9 @@ function* scopesOf(
     const sentBefore = which === 'busy' ? clock.now() - LONG_MS : -Infinity
     for (const scope of barrier.busyScopes(sentBefore)) {
       const { writes, waits, settling } = barrier.state(scope)
-      const isBusy = settling.length > 0 || writes.some(mayNeedAttention)
+      // After a change of the routes, an owner's stream holds its whole route back.
+      const isInTheWay = renames.isDraining && writes.some(({ exchange }) => exchange?.isResponding)
+      const isBusy = settling.length > 0 || isInTheWay || writes.some(mayNeedAttention)
       if (waits.length > 0 || (which === 'busy' && isBusy)) yield scope
     }
   }

@@ -47,7 +47,7 @@ function riskOf(scope: string): Explanation {
   }
 }
 
-function remainingWaits({ ended, open, crashMs, hold, troubles }: Unblocked): string[] {
+function remainingWaits({ open, crashMs, hold, troubles }: Unblocked): string[] {
   const lines = troubles.map(
     ({ address, trouble }) =>
       `The replica ${address} ${trouble}. Its writes may still block the scope.`,
@@ -62,8 +62,7 @@ function remainingWaits({ ended, open, crashMs, hold, troubles }: Unblocked): st
       `A crash, a stop or a dead replica may have left writes in this scope. That wait cannot be ended, and lasts up to ${duration(crashMs)}.`,
     )
   }
-  // A change of the routes waits for the writes that have just been closed.
-  if (hold !== undefined && (hold !== 'draining' || ended === 0))
+  if (hold !== undefined)
     lines.push(`The proxy holds requests back for another reason (${hold}), which status explains.`)
   return lines
 }

@@ -8,7 +8,7 @@ import { unmatchedMode } from '../../../core/routing/modes.ts'
 import { NO_ROUTE, type Example, type RouteRecord } from '../../../evidence/records/types.ts'
 import { inSequence } from '../../remedies/advice.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
-import { adviseOnResponding, PASS_IT } from '../../scope/unending.ts'
+import { adviseOnFirstResponding, PASS_IT } from '../../scope/unending.ts'
 import type { Overview, WriteView } from '../../views.ts'
 import { ago, countOf, duration, readable, sentence } from '../../words.ts'
 import { currentRoute } from '../current-route.ts'
@@ -140,16 +140,13 @@ export function describeTimeLimit(
   const write = `${nameRequest(example)} from ${nameWriter(example)}`
   const took = duration(Math.max(durationMs, limitMs), 'exact')
   const isSame = ({ method, path }: WriteView) => method === example.method && path === example.path
-  const unending = busy
-    .map((view) => adviseOnResponding(view, view.writes.filter(isSame)))
-    .find((steps) => steps.length > 0)
   return {
     title: 'A write has outlasted responseTimeout.',
     text: `${write} was still open after responseTimeout (${formatDuration(limitMs)}), ${ago(at, now)}. It took ${took} or more.`,
     detail:
       "After a crash or a broken connection, such a write can land after a newer owner's. This finding ends when the limit is higher, or 26 hours after the last such write.",
     advice:
-      unending ??
+      adviseOnFirstResponding(busy, isSame) ??
       inSequence([
         { text: 'Check whether the API hangs, and read its log.' },
         { text: `If the request only reads, as a watch does, ${PASS_IT}.` },

@@ -2,7 +2,7 @@
 import { capitalized } from '../../../base/text.ts'
 import { wasLetThrough } from '../../scope/entries.ts'
 import { describeOverdue } from '../../scope/overdue.ts'
-import { adviseOnResponding } from '../../scope/unending.ts'
+import { adviseOnFirstResponding } from '../../scope/unending.ts'
 import { situationOf } from '../../scope/situation.ts'
 import { urgencyOf, type Urgency } from '../../scope/urgency.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
@@ -48,9 +48,7 @@ export function describeScopes(
     views.flatMap((view) => view.writes),
     now,
   )
-  const unending =
-    views.map((view) => adviseOnResponding(view, view.writes)).find((steps) => steps.length > 0) ??
-    []
+  const unending = adviseOnFirstResponding(views) ?? []
   switch (kind) {
     case 'scopes_stuck':
       return {

@@ -8,6 +8,7 @@ import { remedyOf } from '../../../model/condition-kinds.ts'
 import { inSequence } from '../../remedies/advice.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
 import { differingSettings } from '../../routes/fencing-settings.ts'
+import { adviseOnDraining } from '../../scope/unending.ts'
 import { UNKNOWN_ADDRESS, type Overview } from '../../views.ts'
 import { listFirst, readable, sentence, timeLeft, zonedTime } from '../../words.ts'
 import {
@@ -270,7 +271,11 @@ const MAX_LENGTH = 700
  * Uses the texts that the replica has sent with the condition, so it also describes conditions that
  * this version does not know.
  */
-export function describeCondition(finding: LastingCondition, _: Overview, now: number): Described {
+export function describeCondition(
+  finding: LastingCondition,
+  { busy }: Overview,
+  now: number,
+): Described {
   const { event, code, summary, cause, remedy, since, replica } = finding
   const text = atReplica(finding) + readable(cause, MAX_ERROR_LENGTH)
   // A setting or a path at the start keeps its case.
@@ -281,7 +286,10 @@ export function describeCondition(finding: LastingCondition, _: Overview, now: n
     title: readable(summary, MAX_LENGTH),
     text: isName ? text.replace(/\.?$/, '.') : sentence(text),
     detail: `The log has ${readable(event)}, since ${zonedTime(Date.parse(since), now)}.`,
-    advice: inSequence(steps ?? [{ text: readable(remedy, MAX_LENGTH) }]),
+    advice: inSequence([
+      ...(steps ?? [{ text: readable(remedy, MAX_LENGTH) }]),
+      ...(code === 'routesWaiting' ? adviseOnDraining(busy) : []),
+    ]),
     ...(finding.cases !== undefined && describeWays(finding)),
   }
 }
