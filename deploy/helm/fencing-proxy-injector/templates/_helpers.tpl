@@ -77,7 +77,7 @@ label without the annotation is an error, and the injector refuses it.
 has(object.metadata.annotations) && '{{ .Values.prefix }}/inject' in object.metadata.annotations
 ? !(object.metadata.annotations['{{ .Values.prefix }}/inject'].trim().lowerAscii() in ['false', 'no', 'off', '0'])
 : (has(object.metadata.annotations) && object.metadata.annotations.exists(key,
-key.startsWith('{{ .Values.prefix }}/') && !key.matches('/(app-port|app-address|app-socket|port-variable|app-moved-to|container|steering|proxy-port|admin-port|store|store-name|store-secret|store-ca|store-volume|store-claim|allow-ephemeral-store|store-create-until|config|client-keys|scope|declare|accept-routes|observe|native-sidecar|cpu-request|cpu-limit|memory-request|memory-limit|image|leases|settle|no-settle-after|buffer|token-max|cors-origins|log-level|shutdown-grace-seconds|status|fenced)$'))) ||
+key.startsWith('{{ .Values.prefix }}/') && !key.matches('/(app-port|app-address|source-address|app-socket|port-variable|app-moved-to|container|steering|proxy-port|admin-port|store|store-name|store-secret|store-ca|store-volume|store-claim|allow-ephemeral-store|store-create-until|config|client-keys|scope|declare|accept-routes|observe|native-sidecar|cpu-request|cpu-limit|memory-request|memory-limit|image|leases|settle|no-settle-after|buffer|token-max|cors-origins|log-level|shutdown-grace-seconds|status|fenced)$'))) ||
 (has(object.metadata.labels) && '{{ .Values.prefix }}/inject' in object.metadata.labels &&
 object.metadata.labels['{{ .Values.prefix }}/inject'].lowerAscii() in ['true', 'yes', 'on', '1'])
 {{- end }}
