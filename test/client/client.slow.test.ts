@@ -437,9 +437,11 @@ describe('a lease that is lost', { timeout: 600_000 }, () => {
     const upstream = await startUpstream(t)
     const proxy = await startProxy(t, upstream.url, { leases: {} })
     let renewals = 0
+    // After a slow grant, `acquire` itself renews the lease.
+    let isAcquired = false
     const slow: typeof fetch = async (...args) => {
       const response = await fetch(...args)
-      if (!response.url.endsWith('/renew')) return response
+      if (!isAcquired || !response.url.endsWith('/renew')) return response
       renewals++
       // The response is already complete, so no signal can abort it.
       const whole = Response.json(await response.json())
@@ -448,6 +450,7 @@ describe('a lease that is lost', { timeout: 600_000 }, () => {
     }
     const client = new FencingClient(`http://127.0.0.1:${proxy.port}`, { fetch: slow })
     const lease = await client.acquire({ scope: SCOPE, ttl: '1s' })
+    isAcquired = true
     assert.equal((await loss(lease)).why, 'expired')
     held.open()
     await delay(600) // longer than from one renewal to the next
