@@ -33,6 +33,8 @@ import {
   subjectOf,
   wordsOf,
 } from './words.ts'
+import { capitalized } from '../../base/text.ts'
+import { adviseOnSettle } from '../../model/settle-advice.ts'
 
 /** A comment on a drafted route. It may quote the description. */
 export interface Note {
@@ -351,14 +353,16 @@ function readNotes(operations: readonly Operation[], remedy: string): Note[] {
     : [{ fact: `${someOf(reads)} may only read.`, question: `If so, ${remedy}.` }]
 }
 
-const SETTLE =
-  'If the API goes on working after that, set settle above the longest such work. If the 202 is final, set noSettleAfter: [202], which is unsafe if a timeout handler or a gateway can send it.'
-
 function settleNotes(operations: readonly Operation[]): Note[] {
   const writes = operations.filter(({ statuses }) => statuses.includes('202')).map(labelOf)
   return writes.length === 0
     ? []
-    : [{ fact: `${someOf(writes)} can respond 202.`, question: SETTLE }]
+    : [
+        {
+          fact: `${someOf(writes)} can respond 202.`,
+          question: `${capitalized(adviseOnSettle(202))}.`,
+        },
+      ]
 }
 
 function labelOf(operation: Operation): string {

@@ -167,9 +167,9 @@ paths:
     text.slice(text.indexOf('routes:')),
     `routes:
   - path: /builds/{id}/**
-  # REVIEW: POST /jobs can respond 202. If the API goes on working after that, set settle above the
-  # longest such work. If the 202 is final, set noSettleAfter: [202], which is unsafe if a timeout
-  # handler or a gateway can send it. This question is (1) in 2 more places.
+  # REVIEW: POST /jobs can respond 202. Set settle to the longest time that the API works after a
+  # response, or add 202 to noSettleAfter if every 202 is final. That is unsafe if a timeout handler
+  # or a gateway can send it. This question is (1) in 2 more places.
   - path: /jobs
     methods: [POST]
     declare: ['/jobs/{id}']
