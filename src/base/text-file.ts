@@ -1,5 +1,6 @@
 /** Reads text as editors and shells save it: UTF-8, or UTF-16 with a byte order mark. */
-import { closeSync, openSync, readSync } from 'node:fs'
+import { readSync } from 'node:fs'
+import { withFile } from './with-file.ts'
 
 /** The encoding that a byte order mark states. Without one, it is UTF-8. */
 export function encodingOf([first, second]: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' {
@@ -29,8 +30,7 @@ export function decodeText(bytes: Uint8Array, options = { fatal: true }): string
 
 /** Reads a file or a pipe. Throws as soon as it has read more than `maxBytes`. */
 export function readTextFile(path: string, maxBytes: number, options?: { fatal: boolean }): string {
-  const file = openSync(path, 'r')
-  try {
+  return withFile(path, 'r', (file) => {
     const chunks: Buffer[] = []
     const buffer = Buffer.allocUnsafe(65_536)
     for (let total = 0; total <= maxBytes;) {
@@ -40,9 +40,7 @@ export function readTextFile(path: string, maxBytes: number, options?: { fatal: 
       total += length
     }
     throw tooLarge(maxBytes)
-  } finally {
-    closeSync(file)
-  }
+  })
 }
 
 export function tooLarge(maxBytes: number): Error {

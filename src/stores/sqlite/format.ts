@@ -9,9 +9,10 @@
  *
  * Everything here blocks.
  */
-import { closeSync, fsyncSync, openSync, readSync, statSync, writeSync } from 'node:fs'
+import { fsyncSync, readSync, statSync, writeSync } from 'node:fs'
 import type { Database } from 'better-sqlite3'
 import type { CopyKind } from '../../model/copy-advice.ts'
+import { withFile } from '../../base/with-file.ts'
 
 /** The ASCII bytes of "fenc". */
 export const APPLICATION_ID = 0x66656e63
@@ -109,13 +110,4 @@ function writeBackupMarker(fd: number, format: Format): void {
   version.writeUInt32BE(versionOf({ ...format, copy: 'backup' }))
   writeSync(fd, version, 0, version.length, VERSION_AT)
   fsyncSync(fd)
-}
-
-function withFile(path: string, flags: string, use: (fd: number) => unknown): void {
-  const fd = openSync(path, flags)
-  try {
-    use(fd)
-  } finally {
-    closeSync(fd)
-  }
 }

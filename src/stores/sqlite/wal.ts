@@ -8,7 +8,7 @@
  * single transaction, because any power failure can leave such a log. `checkFrames` describes a
  * limit of that exception.
  */
-import { closeSync, existsSync, openSync, readSync } from 'node:fs'
+import { existsSync, readSync } from 'node:fs'
 import Database from 'better-sqlite3'
 import { codeOf } from '../../base/errors.ts'
 import { retain } from '../../base/sqlite-objects.ts'
@@ -20,6 +20,7 @@ import {
   readFrames,
   type Frame,
 } from './wal-frames.ts'
+import { withFile } from '../../base/with-file.ts'
 
 /**
  * An operator overwrites the `-wal` with this text to declare that the main file contains all
@@ -57,8 +58,7 @@ const USABLE: Wal = { kind: 'usable' }
 function readWal(path: string): Wal {
   if (!existsSync(walOf(path))) return EMPTY
   checkNotInUse(path)
-  const fd = openSync(walOf(path), 'r')
-  try {
+  return withFile(walOf(path), 'r', (fd) => {
     const header = Buffer.alloc(HEADER_BYTES + 1)
     const length = readSync(fd, header, { position: 0 })
     if (header.toString('utf8', 0, length).trim() === COMPLETE) return USABLE
@@ -67,9 +67,7 @@ function readWal(path: string): Wal {
     const { isDamaged, intactBytes } = checkFrames(readFrames(fd, header))
     if (isDamaged) return { kind: 'damaged', intactBytes }
     return belongsTo(path, logOf(fd, header, intactBytes)) ? USABLE : { kind: 'mismatched' }
-  } finally {
-    closeSync(fd)
-  }
+  })
 }
 
 /**
