@@ -5,7 +5,7 @@ import { chmodSync, copyFileSync, existsSync } from 'node:fs'
 import type { Database } from 'better-sqlite3'
 import { maxSilenceMsOf } from '../../core/store/metadata.ts'
 import { DiskError } from '../../core/store/store.ts'
-import { MODE } from './file.ts'
+import { MODE, type OpenedFile } from './file.ts'
 import { StoreFileError } from './file-errors.ts'
 import { walOf } from './wal.ts'
 
@@ -36,6 +36,15 @@ export function copyWritable(from: string, to: string): void {
 export function closeStore(db: Database): void {
   db.exec('UPDATE run SET clean = 1, complete = 1')
   db.close()
+}
+
+/** Calls `use` with a store that was just opened, and then closes it. */
+export function withOpened<T>({ db }: OpenedFile, use: (db: Database) => T): T {
+  try {
+    return use(db)
+  } finally {
+    closeStore(db)
+  }
 }
 
 /**
