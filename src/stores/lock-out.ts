@@ -1,5 +1,5 @@
 /** How old owners are locked out after a loss of marks, with any store. */
-import type { Explanation, Step } from '../base/explanation.ts'
+import type { Case, Explanation, Step } from '../base/explanation.ts'
 import { generationSteps, RESUME } from '../model/no-store-advice.ts'
 import { STOP_PROXIES, STOP_REPLICAS } from '../model/stop-advice.ts'
 import { highest, joinToken, splitToken, type Token } from '../model/token.ts'
@@ -74,6 +74,22 @@ function repeatAbove(used: bigint): Step {
   }
 }
 
+export const INSTEAD_OF_CURRENT: readonly Step[] = [
+  ...generationSteps(),
+  { text: 'Repeat this command with --generation N in place of --current.' },
+]
+
+/** The choice of a `Recovery`. `isCurrent` is the condition for `--current`. */
+export function recoveryCases(isCurrent: string): Case[] {
+  return [
+    { condition: isCurrent, steps: [{ text: 'Repeat this command with --current.' }] },
+    {
+      condition: 'Otherwise',
+      steps: [...generationSteps(), { text: 'Repeat this command with --generation N.' }],
+    },
+  ]
+}
+
 /** Begins the address of the run that records a command in a suspended store (sqlite/suspend.ts). */
 export const UNFINISHED_TAG = 'unfinished: '
 
@@ -89,10 +105,7 @@ export function refuseIfOutdated(earlierRuns: readonly { readonly about: string 
   throw new StoreError({
     fact: `a restore or resume with generation ${generation} has not finished, so --current is refused. Nothing was changed`,
     notes: ['That command was to lock old owners out. With --current, they could write again.'],
-    steps: [
-      ...generationSteps(),
-      { text: 'Repeat this command with --generation N in place of --current.' },
-    ],
+    steps: INSTEAD_OF_CURRENT,
   })
 }
 
