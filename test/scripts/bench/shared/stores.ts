@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { FIRST_ISSUED } from '../../../../src/model/token.ts'
 import { EtcdConnection } from '../../../../src/stores/etcd/connection.ts'
-import { Keys, writeLease, writeMark } from '../../../../src/stores/etcd/records.ts'
+import { keysBelow, writeLease, writeMark } from '../../../../src/stores/etcd/records.ts'
 import { inGroups, put } from '../../../../src/stores/etcd/txn.ts'
 import { postgresSchema } from '../../../../src/stores/postgres/schema.ts'
 import { createSharedStore } from '../../../support/new-store.ts'
@@ -65,7 +65,7 @@ export async function etcd(t: Lifetime, finished: number): Promise<StoreServer> 
   assert.ok(member?.pid !== undefined)
   const settings = { endpoints: cluster.endpoints, prefix: '/fence/' }
   await createSharedStore({ type: 'etcd', ...settings })
-  const { marks, leases } = new Keys(settings.prefix)
+  const { marks, leases } = keysBelow(settings.prefix)
   const connection = new EtcdConnection(settings)
   t.after(() => connection.close())
   const putAll = async (folder: string, valueOf: (scope: string) => string) => {
