@@ -1,35 +1,24 @@
-import { monotonicClock, type Clock } from '../base/clock.ts'
-import { stdoutLog, type Log } from '../base/log.ts'
-import { Barrier, type BarrierSettings } from '../core/fence/barrier.ts'
-import { Seals, type KeySource } from '../core/fence/seal.ts'
+import { monotonicClock } from '../base/clock.ts'
+import { stdoutLog } from '../base/log.ts'
+import { Barrier } from '../core/fence/barrier.ts'
+import { Seals } from '../core/fence/seal.ts'
 import { watchPem } from '../http/net/certificate.ts'
-import type { Forwarder, ForwardSettings } from '../core/proxy/upstream/exchange.ts'
 import { createForwarder } from '../core/proxy/upstream/http1/forward.ts'
 import { openStore } from '../stores/open.ts'
 import { stateFilesIn } from './state-files.ts'
 import { openHistory } from '../evidence/history/open.ts'
 
 /** The components that tests replace, for example with broken variants. */
-export interface Builders {
-  clock: Clock
-  log(level: string): Log
-  store: typeof openStore
-  barrier(settings: () => BarrierSettings, clock: Clock): Barrier
-  seals(store: KeySource, clock: Clock, responseTimeoutMs: number): Seals
-  forwarder(settings: ForwardSettings): Forwarder
-  watchPem: typeof watchPem
-  history: typeof openHistory
-  stateFiles: typeof stateFilesIn
-}
-
-export const BUILDERS: Builders = {
+export const BUILDERS = {
   clock: monotonicClock,
-  log: (level) => stdoutLog(level).log,
+  log: (level: string) => stdoutLog(level).log,
   store: openStore,
-  barrier: (settings, clock) => new Barrier(settings, clock),
-  seals: (store, clock, responseTimeoutMs) => new Seals(store, clock, responseTimeoutMs),
+  barrier: (...args: ConstructorParameters<typeof Barrier>) => new Barrier(...args),
+  seals: (...args: ConstructorParameters<typeof Seals>) => new Seals(...args),
   forwarder: createForwarder,
   watchPem,
   history: openHistory,
   stateFiles: stateFilesIn,
 }
+
+export type Builders = typeof BUILDERS
