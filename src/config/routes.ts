@@ -5,30 +5,29 @@
 import { METHODS } from 'node:http'
 import * as z from 'zod'
 import { buffer } from './buffer.ts'
-import { parseDeclared } from './declare.ts'
-import { keyStartOf, parsePath, parseScope, valuesLike, type NamedSegment } from './pattern.ts'
+import {
+  keyStartOf,
+  parsePath,
+  parseScope,
+  valuesLike,
+  type NamedSegment,
+  type PatternError,
+} from './pattern.ts'
 import { choice, duration, list, mapping, ONCE, report, yesOrNo } from './values.ts'
+import { parseDeclared } from './declare.ts'
 
-const pathPattern = z
-  .string({ error: 'must be a path pattern such as /jobs/{job}/**' })
-  .superRefine((path, context) => {
-    const pattern = parsePath(path)
-    if ('error' in pattern) context.addIssue(pattern.error)
+/** Text that `parse` accepts. `error` is for a value that is no text. */
+function parsedBy(parse: (text: string) => object | PatternError, error: string) {
+  return z.string({ error }).superRefine((text, context) => {
+    const parsed = parse(text)
+    if ('error' in parsed) context.addIssue(parsed.error)
   })
+}
 
-const scopeTemplate = z
-  .string({ error: 'must be a scope such as /jobs/{job}' })
-  .superRefine((scope, context) => {
-    const parts = parseScope(scope)
-    if ('error' in parts) context.addIssue(parts.error)
-  })
-
-const declaredPattern = z
-  .string({ error: 'must be a scope pattern such as /jobs/{job:int}' })
-  .superRefine((text, context) => {
-    const pattern = parseDeclared(text)
-    if ('error' in pattern) context.addIssue(pattern.error)
-  })
+const pathPattern = parsedBy(parsePath, 'must be a path pattern such as /jobs/{job}/**')
+const scopeTemplate = parsedBy(parseScope, 'must be a scope such as /jobs/{job}')
+const declaredPattern = parsedBy(parseDeclared, 'must be a scope pattern such as /jobs/{job:int}')
+const expression = parsedBy(valuesLike, 'must be a regular expression, such as [a-z0-9-]{1,40}')
 
 /** The methods that count as reads. A route that lists GET treats GET and HEAD as writes. */
 export const READS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE'])
@@ -48,12 +47,6 @@ const ALLOWABLE = Array.from('/\\;?#%"<>[]^`{|}.')
 
 /** Characters that are refused even if they are encoded, unless the route allows them. */
 const REFUSED = ['\\', ';', '?', '#']
-
-const EXPRESSION = 'must be a regular expression, such as [a-z0-9-]{1,40}'
-const expression = z.string({ error: EXPRESSION }).superRefine((text, context) => {
-  const values = valuesLike(text)
-  if ('error' in values) context.addIssue(values.error)
-})
 
 const STATUS = 'must be a status from 200 to 599'
 export const statuses = z.array(z.int({ error: STATUS }).min(200, STATUS).max(599, STATUS), {
