@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs'
 import { dirname, isAbsolute } from 'node:path'
 import { getSystemErrorMap } from 'node:util'
-import { asError } from './errors.ts'
+import { asError, codeOf, isMissing } from './errors.ts'
 
 /** Printed in place of a value. */
 export const MASK = '***'
@@ -63,6 +63,13 @@ export function describePath(path: string, problem: string, kind = 'file'): stri
 export function readFailure(error: unknown): string {
   const { code, errno = 0, message }: NodeJS.ErrnoException = asError(error)
   return `cannot be read: ${getSystemErrorMap().get(errno)?.join(': ') ?? code ?? message}`
+}
+
+/** `readFailure`, with plain words for the usual causes. It follows the file's name. */
+export function whyUnread(error: unknown): string {
+  if (isMissing(error)) return 'does not exist'
+  if (codeOf(error) === 'EACCES') return 'may not be read by this user'
+  return codeOf(error) === 'EISDIR' ? 'is a directory' : readFailure(error)
 }
 
 /** `readFailure`, followed by the path if that may be shown. */

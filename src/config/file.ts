@@ -1,9 +1,9 @@
 /** Reads the configuration file into plain values, and finds their positions for error messages. */
 import { resolve } from 'node:path'
 import { LineCounter, isMap, isNode, type Document } from 'yaml'
-import { codeOf, messageOf } from '../base/errors.ts'
+import { messageOf } from '../base/errors.ts'
 import { MAX_FILE_BYTES } from '../base/regular-file.ts'
-import { containsLogin, MASK, readFailure } from '../base/secrets.ts'
+import { containsLogin, MASK, whyUnread } from '../base/secrets.ts'
 import { readTextFile } from '../base/text-file.ts'
 import type { ConfigError } from './errors.ts'
 import { plainWhitespace } from './whitespace.ts'
@@ -37,7 +37,7 @@ export function readSettingsFile(
   } catch (error) {
     // The user may have passed the text of a configuration, with a password, as the file name.
     const shown = containsLogin(name) ? MASK : name
-    return { errors: [errorAt('', `the configuration file ${shown} ${reasonOf(error)}`)] }
+    return { errors: [errorAt('', `the configuration file ${shown} ${whyUnread(error)}`)] }
   }
   try {
     return parse(name, plainWhitespace(text), options.lenient === true)
@@ -94,19 +94,4 @@ function locate(
     if (isNode(node) && node.range) return at(node.range[0])
   }
   return undefined
-}
-
-function reasonOf(error: unknown): string {
-  const code = codeOf(error)
-  switch (code) {
-    case 'ENOENT':
-    case 'ENOTDIR':
-      return 'does not exist'
-    case 'EACCES':
-      return 'may not be read by this user'
-    case 'EISDIR':
-      return 'is a directory'
-    default:
-      return readFailure(error)
-  }
 }

@@ -6,10 +6,10 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSecureContext } from 'node:tls'
-import { codeOf, messageOf } from '../../base/errors.ts'
+import { messageOf } from '../../base/errors.ts'
 import type { Conditions } from '../../model/conditions.ts'
 import { readAsciiFile } from '../../base/regular-file.ts'
-import { describePath, readFailure } from '../../base/secrets.ts'
+import { describePath, whyUnread } from '../../base/secrets.ts'
 
 /** The paths of PEM files, or their contents. The names are those of the settings. */
 export interface Pem {
@@ -101,19 +101,6 @@ function errorInKey(key: string, cert: string, files: Pem): string | undefined {
     return belongs ? undefined : `is not the key of the first certificate in ${files.cert}`
   } catch {
     return 'holds no private key in PEM form, or only a part of one'
-  }
-}
-
-function whyUnread(error: unknown): string {
-  switch (codeOf(error)) {
-    case 'ENOENT':
-      return 'does not exist'
-    case 'EACCES':
-      return 'may not be read by this user'
-    case 'EISDIR':
-      return 'is a folder'
-    default:
-      return readFailure(error)
   }
 }
 

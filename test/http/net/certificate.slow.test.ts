@@ -35,7 +35,7 @@ test('a file that cannot be used is named, with the reason', async (t) => {
   await promisify(execFile)('mkfifo', [pipe])
   const cases: readonly (readonly [Pem, RegExp])[] = [
     [{ cert: path.join(folder, 'none'), key }, /none does not exist$/],
-    [{ cert, key: folder }, /is a folder$/],
+    [{ cert, key: folder }, /is a directory$/],
     [{ cert: pipe, key }, /pipe cannot be read: it is a pipe/],
     [{ cert: '/dev/zero', key }, /zero cannot be read: it is a pipe or a device/],
     [{ cert: await file('empty', ''), key }, /empty holds no certificate/],
