@@ -40,7 +40,7 @@ export function loadSettings(
 export function loadStoreSettings(
   host: Host,
   config: string | undefined,
-  data: string | undefined,
+  data?: string,
 ): Config | undefined {
   // These commands do not listen, so they need no real `advertise` address.
   const env = { FENCING_PROXY_ADVERTISE: '127.0.0.1:8080', ...process.env }

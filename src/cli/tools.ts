@@ -4,7 +4,7 @@ import { addInjectCommand } from './commands/inject.ts'
 import { addPruneCommand } from './commands/prune.ts'
 import { addResetCommand } from './commands/reset.ts'
 import type { RunningWebhook } from '../tools/kubernetes/webhook.ts'
-import { addRestoreCommand, addStoreCommand, type StoreHost } from './commands/store.ts'
+import { addRestoreCommand, addStoreCommand } from './commands/store.ts'
 import type { Place } from '../base/command.ts'
 import type { Explanation } from '../base/explanation.ts'
 import { tuneV8 } from '../base/v8.ts'
@@ -13,7 +13,6 @@ import type { ExplainingHost, Host } from './host.ts'
 import { openLog } from './log.ts'
 import { showExplanation } from './output/explanation.ts'
 import { placeOf } from './place.ts'
-import { loadStoreSettings } from './settings.ts'
 
 export function addToolCommands(program: Command, host: Host): void {
   const { exitOnSignal, fail, say } = host
@@ -41,16 +40,8 @@ export function addToolCommands(program: Command, host: Host): void {
     say: (message) => say(show(message)),
     fail: (status, message) => fail(status, message && show(message)),
   }
-  const storeHost: StoreHost = {
-    ...completing,
-    load(config, data) {
-      exitOnSignal()
-      return loadStoreSettings(host, config, data)
-    },
-    print: (text) => void process.stdout.write(text),
-  }
-  addStoreCommand(program, storeHost)
-  addRestoreCommand(program, storeHost)
+  addStoreCommand(program, completing)
+  addRestoreCommand(program, completing)
   addResetCommand(program, completing)
   addPruneCommand(program, completing)
 }

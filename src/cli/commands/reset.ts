@@ -9,14 +9,15 @@ import { crashSettleMs } from '../../config/settle.ts'
 import { reset } from '../../stores/reset.ts'
 import { giveTo } from '../../stores/sqlite/file.ts'
 import { isByHand } from '../../core/store/metadata.ts'
-import { StoreError, type Store } from '../../core/store/store.ts'
-import { HistoryError, type History } from '../../evidence/history/history.ts'
+import type { Store } from '../../core/store/store.ts'
+import type { History } from '../../evidence/history/history.ts'
 import { openHistory } from '../../evidence/history/open.ts'
 import { DATA_HELP, type DataDirFlags } from '../data-dir.ts'
 import type { ExplainingHost } from '../host.ts'
-import { explainFailure, withInstalledData, withStore } from '../local-store.ts'
+import { runReported, withInstalledData, withStore } from '../local-store.ts'
 import { loadStoreSettings } from '../settings.ts'
 import { userOf } from '../user.ts'
+import { CommandError } from '../admin-client.ts'
 
 interface Flags extends DataDirFlags {
   readonly yes?: true
@@ -43,7 +44,9 @@ export function addResetCommand(program: Command, host: ExplainingHost): void {
     .option('--data <directory>', DATA_HELP)
     .option('--config <file>', 'the configuration of the proxy')
     .addHelpText('after', HELP)
-    .action((scope: string, token: string, flags: Flags) => runReset(host, scope, token, flags))
+    .action((scope: string, token: string, flags: Flags) =>
+      runReported(host, () => runReset(host, scope, token, flags)),
+    )
 }
 
 async function runReset(
@@ -52,36 +55,25 @@ async function runReset(
   text: string,
   flags: Flags,
 ): Promise<void> {
-  host.exitOnSignal()
   const to = parseToken(text)
-  if (to === undefined) {
-    host.fail('usage', 'the token must be N or G.N, such as 43. Nothing was changed')
-    return
-  }
-  if (flags.yes !== true) {
-    host.fail('usage', askToConfirm(scope, text))
-    return
-  }
+  if (to === undefined)
+    throw new CommandError('the token must be N or G.N, such as 43. Nothing was changed', true)
+  if (flags.yes !== true) throw new CommandError(askToConfirm(scope, text), true)
   const loaded = loadStoreSettings(host, flags.config, flags.data)
   if (loaded === undefined) return
   const config = withInstalledData(loaded, flags.data)
-  try {
-    const from = await withStore(config.store, host.say, (store) =>
-      resetAndRecord(host, config, store, scope, to),
-    )
-    const change = from === to ? 'already' : `now; it was ${formatToken(from)}`
-    host.say({
-      fact: `the mark of ${scope} is ${formatToken(to)} ${change}`,
-      notes: [
-        `If ${text} was not a fresh token from the lock service, stale owners can write until a newer one has.`,
-        'Set token.max to refuse wrong tokens.',
-      ],
-      steps: [{ text: 'Start the proxies again.' }],
-    })
-  } catch (error) {
-    if (!(error instanceof StoreError || error instanceof HistoryError)) throw error
-    host.fail('failed', explainFailure(error))
-  }
+  const from = await withStore(config.store, host.say, (store) =>
+    resetAndRecord(host, config, store, scope, to),
+  )
+  const change = from === to ? 'already' : `now; it was ${formatToken(from)}`
+  host.say({
+    fact: `the mark of ${scope} is ${formatToken(to)} ${change}`,
+    notes: [
+      `If ${text} was not a fresh token from the lock service, stale owners can write until a newer one has.`,
+      'Set token.max to refuse wrong tokens.',
+    ],
+    steps: [{ text: 'Start the proxies again.' }],
+  })
 }
 
 function askToConfirm(scope: string, token: string): Explanation {
@@ -122,7 +114,7 @@ async function resetAndRecord(
   const history = openHistory({
     folder: config.data,
     ...config.history,
-    warned: (message) => host.say(message),
+    warned: host.say,
   })
   try {
     const by = userOf(process.env)
