@@ -1,6 +1,7 @@
 /** Prints values as YAML that kubectl, YAML 1.1 and YAML 1.2 all read alike. Pure. */
 import { isList, isPlainMapping } from '../model/values.ts'
 import { resolvePlain, TypedNumber } from './scalars.ts'
+import { unicodeEscaped } from '../../../base/text.ts'
 
 /**
  * Text that needs no quotes, unless it is a keyword: words, paths, flags, and amounts such as
@@ -54,7 +55,5 @@ function printScalar(value: unknown): string {
 }
 
 function quote(text: string): string {
-  const escape = (character: string) =>
-    `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
-  return JSON.stringify(text).replace(UNPRINTABLE, escape)
+  return JSON.stringify(text).replace(UNPRINTABLE, unicodeEscaped)
 }
