@@ -132,11 +132,12 @@ export const DESCRIPTIONS: Readonly<Record<string, Readonly<Record<string, Descr
     'upstream.keepAlive': {
       summary: "How long an idle connection is reused. Keep it below the upstream's idle timeout.",
       details:
-        "Otherwise a write may be sent just as the upstream closes the connection, and end with an unknown outcome. gunicorn's timeout is 2s. `0s` turns reuse off.",
+        "gunicorn's timeout is 2s. Writes reuse connections only above 100 per second, and a reload of the upstream can then fail one. `0s` turns reuse off.",
     },
     'upstream.maxConnectionAge': {
       summary: 'Older connections are not reused, so that requests follow DNS.',
-      details: 'Pinned connections are exempt.',
+      details:
+        'Pinned connections are exempt. While DNS is slow or down, its last answer serves for this long.',
     },
     'upstream.tls.ca': {
       summary: "The CA of the upstream's certificate",

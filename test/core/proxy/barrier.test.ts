@@ -19,6 +19,7 @@ import { beforeCommits } from '../../support/store.ts'
 import { STREAMING, ROUTE, SHORT_TIMEOUT } from '../../support/config.ts'
 import { gate } from '../../support/gate.ts'
 import { until } from '../../support/poll.ts'
+import { asInFlood } from '../../support/flood.ts'
 import { startProxy } from '../../support/proxy.ts'
 import { afterHalfClose, connect, head } from '../../support/raw-client.ts'
 import { request, write } from '../../support/request.ts'
@@ -395,6 +396,7 @@ test('an upstream that resets before it responds: 502 unknown, one attempt, sett
 })
 
 test('an upstream that resets a kept-alive connection: also exactly one attempt', async (t) => {
+  asInFlood(t)
   const upstream = await startUpstream(t, ({ url, req, res }) => {
     if (url.endsWith('reset')) req.socket.resetAndDestroy()
     else res.end('done')
@@ -412,6 +414,7 @@ test('an upstream that resets a kept-alive connection: also exactly one attempt'
 })
 
 test('an upstream that closes a kept-alive connection just as a request arrives: one attempt', async (t) => {
+  asInFlood(t)
   let requests = 0
   const { url } = await startRawUpstream(t, (socket) =>
     socket.on('data', () => {

@@ -7,6 +7,7 @@ import { test } from 'node:test'
 import { loadConfig } from '../../../src/config/config.ts'
 import { configWarnings } from '../../../src/config/warnings.ts'
 import { configFor, type Overrides } from '../../support/config.ts'
+import { asInFlood } from '../../support/flood.ts'
 import { until } from '../../support/poll.ts'
 import { startProxy, type TestProxy } from '../../support/proxy.ts'
 import { connect } from '../../support/raw-client.ts'
@@ -88,6 +89,7 @@ test(
   'with upstream.maxConnectionAge, steady writes follow a DNS change',
   { skip: process.platform !== 'linux' },
   async (t) => {
+    asInFlood(t)
     const { port } = await startUpstream(t)
     const next = createServer((_, res) => res.end('moved')).listen(port, '127.0.0.2')
     t.after(() => next.close())

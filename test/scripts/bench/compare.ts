@@ -1,5 +1,5 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { OWNER, type Load } from './load.ts'
+import { FEW_PER_SECOND, OWNER, type Load } from './load.ts'
 import { residentMiBOf, type Programs } from './programs.ts'
 import { measure, measurePaced, subjectOf, type Effort, type Subject } from './rounds.ts'
 import type { Runtime } from './runtime.ts'
@@ -10,6 +10,8 @@ export interface Situation {
   readonly load: Load
   /** Whether writes come at a steady pace. Otherwise 50 connections are kept busy. */
   readonly isPaced?: boolean
+  /** Adapts the effort to this situation. */
+  readonly effort?: (usual: Effort) => Effort
   /** How many scopes the sidecar's store has at the start. */
   readonly marks?: number
   /** Whether idle memory is reported. */
@@ -27,6 +29,12 @@ export const SITUATIONS = {
   large: { load: { ...OWNER_WRITES, bodyBytes: 1024 * 1024 } },
   pacedOwner: { load: OWNER_WRITES, isPaced: true },
   pacedTakeovers: { load: TAKEOVERS, isPaced: true },
+  fewWrites: {
+    load: { ...OWNER_WRITES, perSecond: FEW_PER_SECOND },
+    isPaced: true,
+    // The kernel counts CPU time in steps of 10 ms, so few writes need longer rounds.
+    effort: (usual: Effort) => ({ ...usual, seconds: 3 * usual.seconds, pauseSeconds: 0 }),
+  },
   million: { load: { ...OWNER_WRITES, scopes: MILLION }, marks: MILLION, startsIdle: true },
 } satisfies Record<string, Situation>
 
@@ -72,9 +80,10 @@ export async function compare(
   programs: Programs,
   runtimes: readonly Runtime[],
   upstreamPort: number,
-  effort: Effort,
+  usual: Effort,
 ): Promise<Result[]> {
   const conditions: Situation = SITUATIONS[situation]
+  const effort = conditions.effort?.(usual) ?? usual
   const results = []
   const processes = []
   for (const { server, node, start } of contestantsIn(conditions, runtimes)) {

@@ -12,6 +12,8 @@ export interface Load {
   readonly token: number | 'rising'
   /** To how many scopes the writes go, in turn. */
   readonly scopes: number
+  /** The rate at a steady pace, if it is not `PER_SECOND`. */
+  readonly perSecond?: number
   /** Sends the writes to /bulk instead, each with so many declared scopes. */
   readonly declared?: number
   /** Every write names this scope. Only for a busy load with one scope. */
@@ -45,6 +47,9 @@ export const CONNECTIONS = 50
 
 export const PER_SECOND = 500
 
+/** At this rate, the sidecar opens a connection for each write. */
+export const FEW_PER_SECOND = 50
+
 /**
  * Sends each write when it is due, whether or not the earlier ones have their responses. Its latency counts from that
  * moment. So a write that has to wait behind a slow one counts as slow, too. A load that waits for responses
@@ -52,7 +57,7 @@ export const PER_SECOND = 500
  */
 export async function sendPaced(
   port: number,
-  { bodyBytes, token, scopes }: Load,
+  { bodyBytes, token, scopes, perSecond = PER_SECOND }: Load,
   seconds: number,
 ): Promise<Sent> {
   const agent = new http.Agent({ keepAlive: true, maxSockets: CONNECTIONS })
@@ -78,8 +83,8 @@ export async function sendPaced(
 
   const begun = performance.now()
   let underWay: Promise<unknown> = Promise.resolve()
-  for (let n = 0; n < PER_SECOND * seconds; n++) {
-    const dueAt = begun + (n * 1000) / PER_SECOND
+  for (let n = 0; n < perSecond * seconds; n++) {
+    const dueAt = begun + (n * 1000) / perSecond
     if (performance.now() < dueAt) {
       await Promise.race([underWay, wait(dueAt - performance.now())])
       // Timers may be a millisecond late, which is longer than most responses take. So block for the rest.

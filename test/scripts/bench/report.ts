@@ -1,6 +1,6 @@
 import { DIRECT, HTTP_PROXY, NGINX, SIDECAR, type Result, type SituationName } from './compare.ts'
 import { median, number, ratio, table } from './figures.ts'
-import { PER_SECOND } from './load.ts'
+import { FEW_PER_SECOND, PER_SECOND } from './load.ts'
 import { STEADY_FACTOR, TURN_SECONDS, type Effort, type Figure } from './rounds.ts'
 
 interface Table {
@@ -24,6 +24,7 @@ const TABLES: readonly Table[] = [
       ['an old owner keeps writing, and is refused', 'cpuUs', 'stale'],
       ['bodies of 1 MiB', 'cpuUs', 'large'],
       ['the owners of a million scopes write', 'cpuUs', 'million'],
+      [`${FEW_PER_SECOND} writes of the owner per second`, 'cpuUs', 'fewWrites'],
       [`${PER_SECOND} writes of the owner per second`, 'cpuUs', 'pacedOwner'],
       [`${PER_SECOND} takeovers per second`, 'cpuUs', 'pacedTakeovers'],
       ['the same, after a pause', 'firstCpuUs', 'pacedTakeovers'],
@@ -85,6 +86,7 @@ export function markdown(results: readonly Result[], effort: Effort): string {
 - CPU time is user and system time of all processes and threads, including the store.
 - Each server warms up for ${effort.warmUpSeconds} s, and is then measured for ${effort.seconds} s in each of ${effort.rounds} rounds. Busy servers take turns every ${TURN_SECONDS * 1000} ms, on connections that stay open.
 - At ${PER_SECOND} writes per second, a pause of ${effort.pauseSeconds} s follows the warm-up. The rows "after a pause" cover all writes of each server's next ${effort.rounds * effort.seconds} s. After another ${effort.transitionSeconds} s, the other rows show the steady state, in ${effort.rounds} rounds of ${STEADY_FACTOR * effort.seconds} s. Here too the servers take turns, each on new connections.
+- At ${FEW_PER_SECOND} writes per second, only fencing-proxy opens a connection for each write, and rounds are three times as long.
 - Figures are medians of the rounds. A ratio is the geometric mean of the rounds' ratios, with its 95 % confidence interval.
 - An unexpected status in any response adds a warning to this section.
 `

@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
+import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
+import { keepingAgent } from '../../support/flood.ts'
 import { temporaryFolder } from '../../support/folder.ts'
 import { until } from '../../support/poll.ts'
 import { startProxy } from '../../support/proxy.ts'
@@ -132,6 +135,48 @@ for (const [name, script] of Object.entries(REFUSING)) {
     }
   })
 }
+
+/** Responds with the ids of the master and the worker. Like most applications, it takes a moment to exit. */
+const RELOADING = `
+import os, sys, time
+from gunicorn.app.base import BaseApplication
+
+def api(environ, respond):
+    environ['wsgi.input'].read()
+    respond('200 OK', [])
+    return [f'{os.getppid()} {os.getpid()}'.encode()]
+
+class Server(BaseApplication):
+    def load_config(self):
+        self.cfg.set('bind', '127.0.0.1:0')
+        self.cfg.set('threads', 4)
+        self.cfg.set('worker_exit', lambda server, worker: time.sleep(0.3))
+        self.cfg.set('when_ready', lambda server: print(f'{server.LISTENERS[0]}/', file=sys.stderr, flush=True))
+    def load(self):
+        return api
+
+Server().run()
+`
+
+test('a graceful reload of gunicorn fails no write', needs('gunicorn'), async (t) => {
+  const proxy = await startProxy(t, await startServer(t, 'python3', '-c', RELOADING))
+  const agent = keepingAgent(t)
+  const writeAtOrdinaryRate = async (body: string) => {
+    await delay(110)
+    const response = await write(proxy.port, 41, { agent, body })
+    assert.equal(response.status, 200, response.body)
+    return response.body.split(' ').map(Number)
+  }
+  for (const body of ['short', 'long'.repeat(10_000), 'short']) {
+    const [master = NaN, worker] = await writeAtOrdinaryRate(body)
+    process.kill(master, 'SIGHUP')
+    await until(async () => {
+      await writeAtOrdinaryRate(body)
+      return !existsSync(`/proc/${worker}`)
+    })
+  }
+  assert.equal(await proxy.metric('fencing_settling_scopes'), 0)
+})
 
 test('curl --http2 sends its body', needs('curl'), async (t) => {
   const api = await startUpstream(t, ({ res, body }) => void res.end(body))

@@ -1,6 +1,7 @@
 import net, { isIP, type Socket } from 'node:net'
 import { connect as connectTls, createSecureContext } from 'node:tls'
 import type { ForwardSettings } from './exchange.ts'
+import { createLookup } from './lookup.ts'
 import { pathsFromPod, type Source } from './source.ts'
 import { explainUnreachable } from './unreachable.ts'
 
@@ -40,6 +41,7 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
     ...(socketPath === undefined
       ? { host, port: port === '' ? (isSecure ? 443 : 80) : Number(port) }
       : { path: socketPath }),
+    lookup: createLookup(settings.maxConnectionAgeMs),
     // Before Node 22, the default is a quarter of this.
     highWaterMark: READ_BYTES,
   }

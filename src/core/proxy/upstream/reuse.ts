@@ -9,8 +9,7 @@ const IGNORE_BODY: ReadonlySet<string | undefined> = new Set(['GET', 'DELETE', '
  * Whether another client may use the connection on which a fully sent request got this response.
  */
 export function isShareable({ req, framing }: Outgoing, head: ResponseHead): boolean {
-  // After a HEAD, some servers send a body, which would look like the next response.
-  if (req.method === 'HEAD' || authenticatesConnection(head)) return false
+  if (authenticatesConnection(head)) return false
   if (framing.kind === 'none' || (framing.kind === 'length' && framing.bytes === 0)) return true
   // Some servers, such as Python's http.server, take an unread body for the start of the next
   // request.

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import type { Socket } from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { ROUTE } from '../../../support/config.ts'
+import { asInFlood } from '../../../support/flood.ts'
 import { until } from '../../../support/poll.ts'
 import { startProxy } from '../../../support/proxy.ts'
 import { afterHalfClose, connect, head } from '../../../support/raw-client.ts'
@@ -90,6 +91,7 @@ describe('a server that closes an idle connection as a request arrives', () => {
     ask: Ask,
     { close = (socket: Socket): unknown => socket.end(), closesNew = false } = {},
   ) {
+    asInFlood(t)
     const used = new Set<Socket>()
     const api = await startUpstream(t, ({ req: { socket }, res, url }) => {
       if (url === '/warm') {
@@ -146,6 +148,7 @@ describe('a server that closes an idle connection as a request arrives', () => {
     ['on a pinned connection', 'GET / HTTP/1.1\r\nAuthorization: NTLM x'],
   ]) {
     test(`a GET ${name} is not repeated`, async (t) => {
+      asInFlood(t)
       const api = await startUpstream(t, ({ res }, { seen }) => {
         if (seen.length === 2) res.destroy()
         else res.end()

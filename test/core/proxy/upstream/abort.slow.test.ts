@@ -15,6 +15,7 @@ import { createTunnel } from '../../../../src/core/proxy/upstream/http1/tunnel.t
 import type { Builders } from '../../../../src/server/builders.ts'
 import { selfSigned } from '../../../support/certificate.ts'
 import { STREAMING, configFor, SHORT_TIMEOUT, type Overrides } from '../../../support/config.ts'
+import { asInFlood } from '../../../support/flood.ts'
 import { temporaryFolder } from '../../../support/folder.ts'
 import { listenOn } from '../../../support/listen.ts'
 import { until } from '../../../support/poll.ts'
@@ -195,6 +196,7 @@ describe('a body whose chunks are checked', () => {
     ['chunked', 'streamed'],
   ]) {
     test(`arrives as it is, whatever its length (${framing}, ${buffer})`, async (t) => {
+      asInFlood(t)
       const { start } = watched()
       const upstream = await startUpstream(t)
       const proxy = await start(t, upstream.url, {

@@ -6,6 +6,7 @@ import { connectorTo } from '../../../../src/core/proxy/upstream/connect.ts'
 import { createForwarder } from '../../../../src/core/proxy/upstream/http1/forward.ts'
 import type { Builders } from '../../../../src/server/builders.ts'
 import { STREAMING, type Overrides } from '../../../support/config.ts'
+import { asInFlood } from '../../../support/flood.ts'
 import { gate } from '../../../support/gate.ts'
 import { until } from '../../../support/poll.ts'
 import { startProxy } from '../../../support/proxy.ts'
@@ -140,6 +141,7 @@ describe('an upload whose body has not begun', () => {
   })
 
   test('ends at once at a takeover', async (t) => {
+    asInFlood(t)
     const { api, proxy, client } = await begin(t, head(41, CHUNKED))
     assert.equal((await write(proxy.port, 42)).status, 200)
     await responded(client, /HTTP\/1.1 409[^]*superseded/)

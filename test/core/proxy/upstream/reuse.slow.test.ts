@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import type { OutgoingHttpHeaders } from 'node:http'
 import { test } from 'node:test'
+import { asInFlood } from '../../../support/flood.ts'
 import { startProxy } from '../../../support/proxy.ts'
 import { request, type Ask } from '../../../support/request.ts'
 import { startUpstream } from '../../../support/upstream.ts'
@@ -24,6 +25,7 @@ const CASES: [isReused: boolean, ask: Ask, status: number, headers?: OutgoingHtt
 ]
 
 test('a connection that may hold an unread body or an identity is not used again', async (t) => {
+  asInFlood(t)
   const api = await startUpstream(t, ({ url, res }) => {
     const [, , status = 500, headers] = CASES[Number(url.split('/')[2])] ?? []
     res.writeHead(status, headers).end()

@@ -6,7 +6,7 @@ import { test, type TestContext } from 'node:test'
 import { selfSigned } from '../../../support/certificate.ts'
 import { temporaryFolder } from '../../../support/folder.ts'
 import { listenOn } from '../../../support/listen.ts'
-import { write } from '../../../support/request.ts'
+import { request, write } from '../../../support/request.ts'
 import { startProgram } from '../../../support/program.ts'
 
 /** Upstreams with TLS: the name in their certificate, and the number of handshakes. */
@@ -48,13 +48,13 @@ for (const [host, name] of [
   })
 }
 
-test('writes under several names share connections over TLS', async (t) => {
+test('reads under several names share connections over TLS', async (t) => {
   const upstream = await startSecureUpstream(t, 'DNS:localhost')
   const settings = { upstream: { url: `https://localhost:${upstream.port}`, keepAlive: '10s' } }
   const program = await startProgram(t, '', { env: upstream.env, settings })
   for (let i = 0; i < 20; i++) {
     const headers = { Host: i % 2 === 0 ? 'jobs-api' : 'jobs-api.internal' }
-    assert.equal((await write(program.port, 41, { headers })).status, 200)
+    assert.equal((await request(program.port, { headers })).status, 200)
   }
   assert.equal(upstream.handshakes, 1)
 })

@@ -1,6 +1,7 @@
 import { connectorTo } from '../connect.ts'
 import { Deadlines } from '../deadlines.ts'
 import type { Forwarder } from '../exchange.ts'
+import { NewConnections } from '../new-connections.ts'
 import { TRAFFIC, type Traffic } from '../traffic.ts'
 import { HttpExchange, type StopState } from './http-exchange.ts'
 import { Pins, type PinningSettings } from './pins.ts'
@@ -26,8 +27,9 @@ export function createForwarder(
   settings: PinningSettings,
   connect = connectorTo(settings, true),
 ): Forwarder {
+  const newConnections = new NewConnections()
   const poolFor = (traffic: Traffic) =>
-    new SharedPool(settings, connect, settings[TRAFFIC[traffic].connections])
+    new SharedPool(settings, newConnections.timed(connect), settings[TRAFFIC[traffic].connections])
   const pools: Record<Traffic, SharedPool> = {
     'fenced write': poolFor('fenced write'),
     'unfenced write': poolFor('unfenced write'),
@@ -39,7 +41,7 @@ export function createForwarder(
   const openExchanges = () => deadlines.all.filter((exchange) => !exchange.isOverdue)
   return {
     send(outgoing) {
-      const exchange = new HttpExchange(outgoing, settings, deadlines, stop)
+      const exchange = new HttpExchange(outgoing, settings, deadlines, stop, newConnections)
       exchange.begin(pools[outgoing.traffic], pins)
       return exchange
     },

@@ -89,6 +89,8 @@ export class SharedPool implements Pool {
         this.#openOne(source)
     }
     for (const borrower of this.#queue) borrower.wait()
+    // This includes a new connection that nobody has taken.
+    for (const idle of this.#free) idle.mayBeStale = true
   }
 
   #takeIdle({ source, needsNew }: Borrower, now: number): Connection | undefined {
@@ -114,6 +116,7 @@ export class SharedPool implements Pool {
       opening.delete(stop)
       if (error === null) {
         const connection = new Connection(socket, this.#settings, this)
+        connection.mayBeStale = this.#queue.length === 0
         this.#open.set(connection, source)
         this.giveBack(connection)
         return
@@ -132,10 +135,9 @@ export class SharedPool implements Pool {
   readonly #closeIdle = (): void => {
     this.#closingIdle = undefined
     const now = performance.now()
-    // Without keep-alive, even a new connection closes if its exchange no longer wants it.
-    const closesAll = this.#settings.keepAliveMs === 0 && this.#queue.length === 0
-    for (const connection of this.#free)
-      if (closesAll || !connection.isUsable(now)) connection.close()
+    const reuses = this.#settings.keepAliveMs > 0
+    for (const idle of this.#free)
+      if (!idle.isUsable(now) || (idle.mayBeStale && !reuses)) idle.close()
     if (this.#free.length > 0) {
       this.#closingIdle = setTimeout(this.#closeIdle, this.#settings.keepAliveMs).unref()
     }

@@ -3,6 +3,7 @@ import https from 'node:https'
 import net, { type Socket } from 'node:net'
 import { test } from 'node:test'
 import { selfSigned } from '../../../../support/certificate.ts'
+import { asInFlood } from '../../../../support/flood.ts'
 import { temporaryFolder } from '../../../../support/folder.ts'
 import { gate } from '../../../../support/gate.ts'
 import { listenOn } from '../../../../support/listen.ts'
@@ -89,6 +90,7 @@ test('clients that disconnect while a connection is opening cost one connection 
 })
 
 test('a client that disconnects while a closed connection opens again: never sent', async (t) => {
+  asInFlood(t)
   process.env['NODE_TLS_REJECT_UNAUTHORIZED'] = '0'
   t.after(() => Reflect.deleteProperty(process.env, 'NODE_TLS_REJECT_UNAUTHORIZED'))
   const seen: unknown[] = []
@@ -128,6 +130,7 @@ test('a client that disconnects while a closed connection opens again: never sen
 })
 
 test('a response that comes before anything was sent is not the response', async (t) => {
+  asInFlood(t)
   const { url, sockets } = await startRawUpstream(t, (socket) => {
     socket.on('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n'))
   })
@@ -139,6 +142,7 @@ test('a response that comes before anything was sent is not the response', async
 })
 
 test('a body that follows a 204 is not the response to the next write', async (t) => {
+  asInFlood(t)
   const respond = (body: string) =>
     `HTTP/1.1 200 OK\r\nContent-Length: ${body.length}\r\n\r\n${body}`
   const body = respond('to nobody')
@@ -162,6 +166,7 @@ for (const [hint, header] of [
   ['would keep it for longer', 'Keep-Alive: timeout=3600\r\n'],
 ]) {
   test(`a connection that was idle for keepAlive is closed, if the upstream ${hint}`, async (t) => {
+    asInFlood(t)
     const response = `HTTP/1.1 200 OK\r\n${header}Content-Length: 4\r\n\r\ndone`
     const { url, sockets } = await startRawUpstream(t, (socket) =>
       socket.on('data', () => socket.write(response)),
