@@ -13,6 +13,8 @@ export interface ScopeList {
   readonly next: string | null
   /** How many scopes have a mark. */
   readonly total: number
+  /** The scope of a write to `q`, if that is a path or a URL. It may have no mark. */
+  readonly meant?: string | undefined
   /** How long takeovers may still have to wait for writes of an earlier run or a dead replica. */
   readonly settlingMs: number
   /**
@@ -172,7 +174,7 @@ export interface Overview {
   readonly recent: readonly RecentEntry[]
   /** The other replicas that were asked. */
   readonly replicas: readonly ReplicaView[]
-  /** All conclusions, the most urgent first. The proxy is healthy only if all are notes. */
+  /** All conclusions, with what is wrong now first. The proxy is healthy only if all are notes. */
   readonly findings: readonly Finding[]
   /** The routes that have had writes. Other routes fill the list up to 20 rows. */
   readonly routes: readonly RouteView[]
@@ -195,6 +197,8 @@ export interface RefusedRequests {
   /** Includes invalid requests. */
   readonly writes: number
   readonly leases: number
+  /** The time of the last one. */
+  readonly until?: string | undefined
   /** What has held the last of these lease requests that was held. See `RefusalView.hold`. */
   readonly hold?: string | undefined
   /** A few of the names that were refused, and that no route allows. */

@@ -1,3 +1,5 @@
+import { useLayoutEffect, useRef } from 'preact/hooks'
+
 /**
  * Keeps the keyboard's place when an update moves or removes the focused element. The focus goes to
  * the link with the same target, or else to the nearest ancestor that is left.
@@ -19,10 +21,31 @@ export function keepFocus(): void {
     const href = lost instanceof HTMLAnchorElement ? lost.href : undefined
     const link = [...document.links].find((one) => one.href === href)
     const next = link ?? path.find(({ isConnected }) => isConnected)
-    if (next === undefined) return
-    // An element that takes no focus reads as -1 too, but takes it once the attribute is set.
-    if (next.tabIndex === -1) next.setAttribute('tabindex', '-1')
-    next.focus({ preventScroll: true })
+    if (next !== undefined) focus(next)
   }
   new MutationObserver(restore).observe(document.body, { childList: true, subtree: true })
+}
+
+function focus(element: HTMLElement): void {
+  // An element that takes no focus reads as -1 too, but takes it once the attribute is set.
+  if (element.tabIndex === -1) element.setAttribute('tabindex', '-1')
+  element.focus({ preventScroll: true })
+}
+
+/**
+ * Keeps the focus in view when the reader expands or collapses a list. It goes to the element that
+ * `selector` then finds in the section with the returned ref.
+ */
+export function useFocusOnToggle(isExpanded: boolean, selector: string) {
+  const section = useRef<HTMLElement>(null)
+  const wasExpanded = useRef(isExpanded)
+  useLayoutEffect(() => {
+    if (wasExpanded.current === isExpanded) return
+    wasExpanded.current = isExpanded
+    const next = section.current?.querySelector<HTMLElement>(selector)
+    if (next == null) return
+    focus(next)
+    next.scrollIntoView({ block: 'nearest' })
+  })
+  return section
 }

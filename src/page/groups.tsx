@@ -3,6 +3,7 @@ import { useState } from 'preact/hooks'
 import { groupScopes, mayOmitScopes, type Group } from '../explain/scope/summary.ts'
 import type { Overview } from '../explain/views.ts'
 import { readable } from '../explain/words.ts'
+import { useFocusOnToggle } from './focus.ts'
 import { linkTo } from './location.ts'
 
 /** How many scopes a group shows until it is expanded. It also shows the open scope. */
@@ -37,8 +38,13 @@ function List({ group, current, reopen }: Selection & { readonly group: Group })
   const [isExpanded, setExpanded] = useState(false)
   const first = scopes.filter(({ scope }, i) => i < FIRST || scope === current)
   const more = scopes.length - first.length
+  const firstNew = scopes.findIndex((line) => !first.includes(line)) + 1
+  const section = useFocusOnToggle(
+    isExpanded,
+    isExpanded ? `li:nth-child(${firstNew}) a` : 'button',
+  )
   return (
-    <section>
+    <section ref={section}>
       <h3>{title}</h3>
       <ul>
         {(isExpanded ? scopes : first).map(({ scope, text }) => (

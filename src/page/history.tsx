@@ -3,6 +3,7 @@ import { useState } from 'preact/hooks'
 import { historyLinesOf, type HistoryLine } from '../explain/scope/history-lines.ts'
 import type { HistoryEntry } from '../evidence/history/history.ts'
 import { readable, type RichText } from '../explain/words.ts'
+import { useFocusOnToggle } from './focus.ts'
 import { Table } from './text.tsx'
 import { dayAndTime } from './time.ts'
 
@@ -14,9 +15,10 @@ export function History({ entries, now }: { entries: readonly HistoryEntry[]; no
   const [all, setAll] = useState(false)
   const lines = historyLinesOf(entries)
   const shown = all ? lines : lines.slice(0, NEWEST)
+  const section = useFocusOnToggle(all, `tbody tr:nth-child(${NEWEST + 1})`)
   if (lines.length === 0) return null
   return (
-    <section class="history">
+    <section class="history" ref={section}>
       <h3>What happened</h3>
       <Table label="History" columns={COLUMNS} rows={shown.map((line) => cellsOf(line, now))} />
       {shown.length < lines.length && (

@@ -1,5 +1,5 @@
 /** Polls the admin API. */
-import type { Overview, Problem, ScopeView } from '../explain/views.ts'
+import type { Overview, Problem, ScopeList, ScopeView } from '../explain/views.ts'
 
 const PAUSE_MS = 1_000
 const TIMEOUT_MS = 10_000
@@ -12,12 +12,12 @@ export interface Responses {
   readonly scope?: ScopeView | Problem
 }
 
-/** An error response from the proxy. */
+/** An error response, from the proxy or from whatever has responded in its place. */
 class ProblemError extends Error {
   readonly problem: Problem
 
   constructor(problem: Problem) {
-    super(`${problem.title}. ${problem.detail}`)
+    super(problem.detail)
     this.problem = problem
   }
 }
@@ -28,9 +28,13 @@ export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
     signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]),
     headers: { accept: 'application/json' },
   })
-  const body: unknown = await response.json()
-  if (!response.ok) throw new ProblemError(body as Problem)
-  return body as T
+  const { ok, status, statusText, headers } = response
+  const type = headers.get('content-type') ?? ''
+  if (ok && type.includes('json')) return (await response.json()) as T
+  if (!ok && type.includes('problem+json'))
+    throw new ProblemError((await response.json()) as Problem)
+  const detail = `The request got ${`${status} ${statusText}`.trim()}, and none of the proxy's data.`
+  throw new ProblemError({ title: 'Unexpected response', status, detail })
 }
 
 /**
@@ -40,7 +44,7 @@ export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
 export function follow(
   choose: (overview: Overview) => string | undefined,
   take: (responses: Responses) => void,
-  fail: (why: string) => void,
+  fail: (why: Problem | 'silent') => void,
 ): () => void {
   let turn = new AbortController()
   let timer: ReturnType<typeof setTimeout> | undefined
@@ -62,7 +66,7 @@ export function follow(
       take(responses)
     } catch (error) {
       if (signal.aborted) return
-      fail(error instanceof ProblemError ? error.message : '')
+      fail(error instanceof ProblemError ? error.problem : 'silent')
     }
     timer = setTimeout(readNow, PAUSE_MS)
   }
@@ -72,7 +76,24 @@ export function follow(
   return readNow
 }
 
+const NO_MARK = {
+  title: 'No such scope',
+  status: 404,
+  detail: 'No mark is recorded for this scope.',
+}
+
+const ONLY_IN_TERMINAL = {
+  title: 'The scope cannot be opened',
+  status: 400,
+  detail: 'A browser cannot request a scope with this name. Use "fencing-proxy show".',
+}
+
 async function readScope(name: string, signal: AbortSignal): Promise<ScopeView | Problem> {
+  // A browser resolves these segments of a path, even if they are percent-encoded.
+  if (name === '.' || name === '..') {
+    const { scopes } = await get<ScopeList>(`scopes?prefix=${name}&limit=1`, signal)
+    return scopes[0]?.scope === name ? ONLY_IN_TERMINAL : NO_MARK
+  }
   try {
     return await get<ScopeView>(`scopes/${encodeURIComponent(name)}`, signal)
   } catch (error) {

@@ -13,15 +13,23 @@ export interface Match {
   readonly note?: string | undefined
 }
 
+/** Removes what is often copied with a name: its quotes, or the method before a path. */
+export function queryOf(typed: string): string {
+  const text = typed.trim().replace(/^["'`“‘](.+)["'`”’][.,:]?$/, '$1')
+  return text.replace(/^[A-Z]+ (?=\/)/, '')
+}
+
 /**
  * Searches the rows from the store, and the responses that the page shows. Only those have the
  * waiting clients, and the scopes without a mark. An exact name comes first, then the names of
- * scopes, then those of clients, each with the shortest first.
+ * scopes, then those of clients, each with the shortest first. `meant` is the scope of the query as a
+ * path.
  */
 export function findMatches(
   query: string,
   rows: readonly ScopeRow[],
   responses: Responses | undefined,
+  meant?: string,
 ): Match[] {
   if (query === '') return []
   const { busy = [], recent = [] } = responses?.overview ?? {}
@@ -33,7 +41,7 @@ export function findMatches(
     ...[...open, ...busy].flatMap(namesInView),
     ...recent.flatMap(namesInEntry),
   ]
-    .filter(({ name }) => name.toLowerCase().includes(query.toLowerCase()))
+    .filter(({ name }) => name === meant || name.toLowerCase().includes(query.toLowerCase()))
     .sort(
       (a, b) =>
         rankOf(a) - rankOf(b) || a.name.length - b.name.length || a.scope.localeCompare(b.scope),

@@ -3,7 +3,7 @@
  */
 import { render } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import type { Overview } from '../explain/views.ts'
+import type { Overview, Problem } from '../explain/views.ts'
 import { groupScopes } from '../explain/scope/summary.ts'
 import { describeStatus } from '../explain/status/status.ts'
 import { readable, zoneAt } from '../explain/words.ts'
@@ -39,8 +39,8 @@ function bringIntoView(heading: HTMLElement): void {
 
 function Page() {
   const [responses, setResponses] = useState<Responses>()
-  /** Why the proxy does not respond. */
-  const [lost, setLost] = useState<string>()
+  /** Why the page has no current data. */
+  const [lost, setLost] = useState<Problem | 'silent'>()
   /** A new object each time that the reader asks for a scope, even for the same one. */
   const [chosen, setChosen] = useState({ scope: scopeInUrl() })
   const heading = useRef<HTMLHeadingElement>(null)
@@ -79,7 +79,8 @@ function Page() {
 
   const status = responses && describeStatus(responses.overview, true)
   const now = responses && Date.parse(responses.overview.now)
-  const title = lost === undefined ? status?.headline.title : noResponse(now)
+  const headline = lost === undefined ? status?.headline : describeLoss(lost, now)
+  const title = headline?.title
   useEffect(() => {
     const parts = [name && readable(name), title, 'fencing-proxy']
     document.title = parts.filter((part) => part !== undefined).join(' · ')
@@ -116,19 +117,14 @@ function Page() {
               <div role="status" aria-live={state === 'neutral' ? 'off' : 'polite'}>
                 <h1>{title}</h1>
               </div>
-              <p>
-                {lost === undefined
-                  ? status?.headline.text
-                  : lost ||
-                    'The proxy may have stopped, or the connection is lost. This page reconnects automatically.'}
-              </p>
+              <p>{headline?.text}</p>
               {lost === undefined && <Detail text={status?.headline.detail} />}
             </div>
           </div>
           {lost === undefined && status && (
             <>
               <Problems status={status} />
-              <p class="basis">{status.basis}</p>
+              {status.basis !== '' && <p class="basis">{status.basis}</p>}
             </>
           )}
         </section>
@@ -139,7 +135,9 @@ function Page() {
           <h2 id="scope" ref={heading} tabIndex={-1}>
             {name !== undefined && readable(name, 200)}
           </h2>
-          {!isLoaded && !isOld && <p class="say">Loading…</p>}
+          {!isLoaded && (
+            <p class="say">{isOld ? `This scope cannot be loaded now. ${title}` : 'Loading…'}</p>
+          )}
           {responses && found && steps && isLoaded && now !== undefined && (
             <Scope
               key={name}
@@ -157,8 +155,13 @@ function Page() {
   )
 }
 
-function noResponse(since: number | undefined): string {
-  return since === undefined ? 'No response from the proxy.' : `No response since ${second(since)}.`
+function describeLoss(lost: Problem | 'silent', since: number | undefined) {
+  if (lost !== 'silent') return { title: `${lost.title}.`, text: lost.detail }
+  return {
+    title:
+      since === undefined ? 'No response from the proxy.' : `No response since ${second(since)}.`,
+    text: 'The proxy may have stopped, or the connection is lost. This page reconnects automatically.',
+  }
 }
 
 // The browser would restore a position before the page has its content.

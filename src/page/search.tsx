@@ -2,7 +2,7 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import type { ScopeList, ScopeRow } from '../explain/views.ts'
 import { readable } from '../explain/words.ts'
 import { get, type Responses } from './live.ts'
-import { findMatches } from './matches.ts'
+import { findMatches, queryOf } from './matches.ts'
 
 const MOST_SHOWN = 8
 const MOST_RANKED = 100
@@ -11,30 +11,43 @@ const TYPING_MS = 150
 /** The scopes with a mark that match a query. */
 interface Stored {
   readonly query: string
+  /** Counts the repetitions that the reader has asked for. */
+  readonly attempt: number
   readonly rows: readonly ScopeRow[]
+  /** See `ScopeList.meant`. */
+  readonly meant?: string | undefined
   /** Says that rows may be missing. */
   readonly caveat?: string | undefined
 }
 
-async function searchStore(query: string, signal: AbortSignal): Promise<Stored> {
-  const text = encodeURIComponent(query)
+async function searchStore(
+  query: string,
+  signal: AbortSignal,
+): Promise<Omit<Stored, 'query' | 'attempt'>> {
+  const list = (filter: Record<string, string>, limit: number) =>
+    get<ScopeList>(`scopes?${new URLSearchParams(filter).toString()}&limit=${limit}`, signal)
   try {
     // The store lists by name, so the exact name may come after the rows that contain it.
-    const [exact, { scopes, next, trouble }] = await Promise.all([
-      get<ScopeList>(`scopes?prefix=${text}&limit=1`, signal),
-      get<ScopeList>(`scopes?q=${text}&limit=${MOST_RANKED}`, signal),
+    const [exact, { scopes, next, trouble, meant }] = await Promise.all([
+      list({ prefix: query }, 1),
+      list({ q: query }, MOST_RANKED),
     ])
-    const rows = [...exact.scopes, ...scopes]
-    if (trouble !== undefined) return { query, rows, caveat: `Scopes may be missing: ${trouble}.` }
-    if (next === null) return { query, rows }
-    return { query, rows, caveat: 'More scopes may match. Type the whole name.' }
+    const ofPath = meant && meant !== query ? (await list({ prefix: meant }, 1)).scopes : []
+    const found = { rows: [...exact.scopes, ...scopes, ...ofPath], meant }
+    if (trouble !== undefined) return { ...found, caveat: `Scopes may be missing: ${trouble}.` }
+    return next === null
+      ? found
+      : { ...found, caveat: 'More scopes may match. Type the whole name.' }
   } catch {
-    return { query, rows: [], caveat: 'The search has failed, so scopes may be missing.' }
+    return {
+      rows: [],
+      caveat: 'The search has failed, so scopes may be missing. Enter repeats it.',
+    }
   }
 }
 
 /** The last response, which is for an earlier query while the next one is pending. */
-function useStored(query: string): Stored | undefined {
+function useStored(query: string, attempt: number): Stored | undefined {
   const [stored, setStored] = useState<Stored>()
   useEffect(() => {
     if (query === '') {
@@ -44,14 +57,14 @@ function useStored(query: string): Stored | undefined {
     const left = new AbortController()
     const timer = setTimeout(() => {
       void searchStore(query, left.signal).then((found) => {
-        if (!left.signal.aborted) setStored(found)
+        if (!left.signal.aborted) setStored({ query, attempt, ...found })
       })
     }, TYPING_MS)
     return () => {
       clearTimeout(timer)
       left.abort()
     }
-  }, [query])
+  }, [query, attempt])
   return stored
 }
 
@@ -74,10 +87,16 @@ export function Search({ responses, choose }: SearchProps) {
   const [selected, setSelected] = useState<string>()
   const [isSubmitted, setSubmitted] = useState(false)
   const input = useRef<HTMLInputElement>(null)
-  const query = text.trim()
-  const stored = useStored(query)
-  const isPending = stored?.query !== query
-  const matches = findMatches(hasFocus ? query : '', stored?.rows ?? [], responses)
+  const [attempt, setAttempt] = useState(0)
+  const query = queryOf(text)
+  const stored = useStored(query, attempt)
+  const isPending = stored?.query !== query || stored.attempt !== attempt
+  const matches = findMatches(
+    hasFocus ? query : '',
+    stored?.rows ?? [],
+    responses,
+    isPending ? undefined : stored.meant,
+  )
   const scopes = matches.slice(0, MOST_SHOWN)
   const at = Math.max(
     0,
@@ -126,6 +145,8 @@ export function Search({ responses, choose }: SearchProps) {
       role="search"
       onSubmit={(event) => {
         event.preventDefault()
+        // The proxy may have come back, or the scope may exist by now.
+        if (!isPending && (stored.rows.length === 0 || stored.caveat)) setAttempt(attempt + 1)
         setSubmitted(true)
       }}
     >

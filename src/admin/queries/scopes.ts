@@ -51,6 +51,7 @@ export async function listScopes(context: AdminContext, query: ListQuery): Promi
     scopes: viewsOf(page.scopes, page.rows, replies, []).map(rowOf).filter(isWanted),
     next: page.next,
     total,
+    meant: query.q?.includes('/') === true ? context.leasable.meant(query.q) : undefined,
     settlingMs: Math.ceil(replica.status.settlingMs),
     ...(trouble !== undefined && { trouble }),
   }

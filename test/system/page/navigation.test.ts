@@ -76,7 +76,7 @@ describe('scopes on the page', { skip: withoutBrowser }, () => {
     const open = async (hash = '', port = proxy.adminPort) => {
       const { page, end } = await visit(browser, `http://127.0.0.1:${port}/${hash}`)
       t.after(end)
-      await page.locator('.basis').waitFor()
+      await page.locator('h1:not(:empty)').waitFor()
       return page
     }
     return { ...proxy, open }
