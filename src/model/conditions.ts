@@ -22,6 +22,8 @@ export interface Condition extends Pick<ConditionKind, 'severity' | 'summary'> {
   /** The steps, in one line. */
   readonly remedy: string
   readonly since: number
+  /** How long a wait still takes. It is 0 or absent if that is not known. */
+  readonly leftMs?: number | undefined
   /** They replace `remedy`, which 2.0.0 shows in their place. */
   readonly ways?: ReturnType<typeof waysAt> | undefined
   /** The highest mark that an outdated store should have. */
@@ -40,6 +42,8 @@ interface Details extends Pick<Condition, 'ways' | 'highest'> {
   readonly cause?: string
   /** When the problem began. By default, when the condition was first raised. */
   readonly since?: number
+  /** Gives `Condition.leftMs` for each report. */
+  readonly leftMs?: () => number
   /** Logs the line. By default, the line is logged as a plain warning. */
   readonly write?: (line: Line, message: string) => void
 }
@@ -54,6 +58,7 @@ interface Raised {
   readonly code: ConditionCode
   readonly condition: Condition
   readonly endsAt: number
+  readonly leftMs: Details['leftMs']
 }
 
 export class Conditions {
@@ -71,7 +76,7 @@ export class Conditions {
 
   /** Logs the line, and reports the condition until it is cleared. */
   raise(code: ConditionCode, line: Line, message: string, details: Details = {}): void {
-    const { subject = '', cause = message, write, ways, highest } = details
+    const { subject = '', cause = message, write, ways, highest, leftMs } = details
     if (write === undefined) this.log.warn(line, message)
     else write(line, message)
     const { severity, summary, expires }: ConditionKind = CONDITIONS[code]
@@ -80,7 +85,7 @@ export class Conditions {
     const remedy = stepsInOneLine(remedyOf(code) ?? [])
     const condition = { event: line.event, code, severity, summary, cause, remedy, since }
     const endsAt = expires ? now + NIGHTLY_MS : Infinity
-    this.#raised.set(key, { code, condition: { ...condition, ways, highest }, endsAt })
+    this.#raised.set(key, { code, condition: { ...condition, ways, highest }, endsAt, leftMs })
   }
 
   /** Clears one condition or, without a `subject`, all conditions with this code. */
@@ -116,8 +121,8 @@ export class Conditions {
 
   list(): Condition[] {
     const now = Date.now()
-    return [...this.#raised.values()].flatMap(({ condition, endsAt }) =>
-      now < endsAt ? condition : [],
-    )
+    return [...this.#raised.values()]
+      .filter(({ endsAt }) => now < endsAt)
+      .map(({ condition, leftMs }) => (leftMs ? { ...condition, leftMs: leftMs() } : condition))
   }
 }

@@ -82,11 +82,12 @@ export type Interruption =
   | 'unavailable'
 
 /**
- * An exchange as clients, logs and metrics see it. `responded`: a whole response came. `unsent`:
- * nothing was sent. `unknown`: the request was sent at least in part, and no whole response came.
+ * An exchange as clients, logs and metrics see it. `responded`: a whole response came, with
+ * `grpcStatus` if that is an error. `unsent`: nothing was sent. `unknown`: the request was sent at
+ * least in part, and no whole response came.
  */
 export type Outcome =
-  | { readonly kind: 'responded'; readonly status: number }
+  | { readonly kind: 'responded'; readonly status: number; readonly grpcStatus?: number }
   | ({ readonly kind: 'unsent'; readonly why: UnsentReason } & Pick<
       ExchangeFacts,
       'cause' | 'detail'
@@ -101,7 +102,10 @@ export type UnknownReason = 'reset' | 'timeout' | Interruption
 
 export function outcomeOf(facts: ExchangeFacts): Outcome {
   const { sent, status, overdueUntil, endedBy, cause, detail } = facts
-  if (status !== undefined) return { kind: 'responded', status }
+  if (status !== undefined) {
+    const grpcStatus = facts.grpcStatuses?.find((code) => code > 0)
+    return grpcStatus ? { kind: 'responded', status, grpcStatus } : { kind: 'responded', status }
+  }
   if (sent === 'nothing') {
     const why = endedBy === 'upstream' || endedBy === 'timeout' ? 'unreachable' : endedBy
     return { kind: 'unsent', why, cause, detail }

@@ -34,6 +34,8 @@ export interface WriteInfo {
   readonly isOverlapped?: boolean
   /** When a fenced write's exchange began, by `performance.now()`. `Infinity` if it has not. */
   readonly sentAt?: number
+  /** `settleMs` is how long newer owners wait after the end of a fenced write. */
+  readonly request?: { readonly settleMs: number } | undefined
   /** Describes the write's sender on demand. */
   readonly sender?: (() => Sender) | undefined
   /** For a request with several scopes: one write for each scope. */

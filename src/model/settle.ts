@@ -93,7 +93,7 @@ export function isAnswered(facts: ExchangeFacts): facts is ExchangeFacts & { sta
  * Whether the code is DEADLINE_EXCEEDED or UNAVAILABLE. A gRPC bridge reports these, even with a
  * 200, while the handler may still be working.
  */
-function isGrpcTimeout(code: number): boolean {
+export function isGrpcTimeout(code: number): boolean {
   return code === 4 || code === 14
 }
 

@@ -4,6 +4,7 @@ import { commandLine, type Command as Suggested, type Place as Flags } from '../
 import type { Case, Procedure } from '../base/explanation.ts'
 import type { Advice } from '../explain/remedies/advice.ts'
 import { readable } from '../explain/words.ts'
+import { linkTo } from './location.ts'
 import { splitAction, type Steps } from './steps.ts'
 
 /** The flags with which a command reaches this proxy, or its store. */
@@ -39,10 +40,11 @@ export function Earlier({ children }: { children: ComponentChildren }) {
 export function AdviceList({ advice }: { advice: readonly Advice[] }) {
   return (
     <ol>
-      {advice.map(({ text, why, command, ...procedure }, i) => (
+      {advice.map(({ text, why, command, scope, ...procedure }, i) => (
         <li key={`${i} ${commandLine(command ?? '')}`}>
-          <Step text={text} /> <span>{why}</span>
-          {command !== undefined && <Command command={command} />}
+          {scope === undefined ? <Step text={text} /> : <a href={linkTo(scope)}>{text}</a>}{' '}
+          <span>{why}</span>
+          {command !== undefined && scope === undefined && <Command command={command} />}
           <StepsAndCases {...procedure} />
         </li>
       ))}

@@ -14,7 +14,9 @@ export const LABELS: Readonly<Record<Kind, string>> = {
   passed: 'stale write let through',
   overlapped: 'overlapped a newer write',
   unknown: 'outcome unknown',
+  failed: 'server error',
   open: 'write in flight',
+  settles: 'may still take effect',
   waits: 'waiting',
   hope: 'continues by then',
 }
@@ -24,6 +26,7 @@ const SYMBOLS: Readonly<Record<Sign, string>> = {
   passed: 'M-4.5 0h9M1-3.5 4.5 0 1 3.5',
   overlapped: 'M-4.5-2.5h6M-1.5 2.5h6',
   unknown: 'M-3-2.2a3 3 0 1 1 4.4 2.6Q0 1.2 0 2.4M0 5.4v.1',
+  failed: 'M0-5v6.5M0 5v.1',
 }
 
 /** A dot that has a symbol. */

@@ -50,10 +50,12 @@ export function reportWaitingRoutes(sources: Sources, conditions: Conditions): (
       if (reported.get(message) === cause) continue
       reported.set(message, cause)
       const code = message === DRAINING.unknown ? 'storeWasLate' : 'routesWaiting'
-      const settleMs = Math.ceil(replica.status.reportedSettlingMs) || undefined
-      const line = { event: 'routes_waiting', routes, settleMs }
+      const isDispute = message === DISPUTED || message === UNFENCED_ELSEWHERE
+      const leftMs = () =>
+        Math.ceil(isDispute ? replica.status.reportedSettlingMs : renames.settlingMs)
+      const line = { event: 'routes_waiting', routes, settleMs: leftMs() || undefined }
       if (routes === undefined) conditions.clear(code, message)
-      else conditions.raise(code, line, message, { subject: message, cause })
+      else conditions.raise(code, line, message, { subject: message, cause, leftMs })
     }
   }
   conditions.addCheck(check)

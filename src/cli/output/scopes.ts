@@ -2,6 +2,7 @@
 import type { ScopeRow } from '../../explain/views.ts'
 import { ownerName, type Situation } from '../../explain/scope/situation.ts'
 import { unansweredSince } from '../../explain/scope/urgency.ts'
+import { afterStatus } from '../../explain/scope/verdict.ts'
 import { ago, ahead, duration } from '../../explain/words.ts'
 import { table, type Screen } from './layout.ts'
 
@@ -74,8 +75,8 @@ function obstacleOf(situation: Situation): [string, string] {
       return [ownerName(situation, write.token), `${write.method} ${write.path}, ${state}`]
     }
     case 'settling': {
-      const { token, unblockedBy } = blocker
-      const reason = `may still take effect, for ${duration(unblockedBy - now)}`
+      const { token, cause, unblockedBy } = blocker
+      const reason = `may still take effect${afterStatus(cause)}, for ${duration(unblockedBy - now)}`
       if (token !== undefined) return [ownerName(situation, token), reason]
       return [NOBODY, `writes of an earlier run or a silent replica ${reason}`]
     }

@@ -20,7 +20,7 @@ export function showStatus(status: Status, place: Place, screen: Screen): string
     ) + showAdvice(statement.advice, place, screen, INDENT + INDENT)
   return [
     showStatements([headline, ...problems], screen),
-    paragraph(wordsOf(basis), screen),
+    basis === '' ? '' : paragraph(wordsOf(basis), screen),
     routes.length === 0 ? '' : '\n',
     ...routes.map((route) => showRoute(route, screen)),
     section('Names in use', table(NAME_COLUMNS, screen, INDENT)(names), screen),

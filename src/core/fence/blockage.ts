@@ -67,6 +67,8 @@ function describeCause(cause: SettleCause | undefined): string {
       return ', because its outcome is unknown.'
     case 'overdue':
       return ', because it had outlasted upstream.responseTimeout when the proxy closed its connection.'
+    case 'grpc':
+      return `, because the API responded with gRPC status ${cause.status}. Its work can go on after that status.`
     case 'status': {
       const fact = `, because the API responded ${cause.status}.`
       const advice = adviseOnCause(cause)

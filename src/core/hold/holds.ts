@@ -143,12 +143,15 @@ export class Holds {
         ? renames.holdsAny(subject.labels)
         : this.#mayDiffer(subject, (route) => renames.holdsAny([route]), renames.formerNames)
     if (!applies) return undefined
-    const { drainCause } = renames
+    const { drainCause, settlingMs } = renames
     return {
       cause: drainCause === undefined ? 'unrecorded' : 'draining',
       refusal: 'busy',
-      detail: drainCause === undefined ? UNRECORDED : DRAINING[drainCause],
-      settlingMs: renames.settlingMs,
+      detail:
+        drainCause === undefined
+          ? UNRECORDED
+          : `${DRAINING[drainCause]} Try again ${describeWhen(settlingMs)}.`,
+      settlingMs,
       whenReleased: (limitMs) => renames.released(limitMs),
     }
   }
@@ -215,11 +218,11 @@ const STARTING =
 
 const DRAINING: Record<DrainCause, string> = {
   renamed:
-    'The scopes of this route have new names, and writes under the old ones have not ended yet. Nothing was forwarded. Try again.',
+    'The scopes of this route have new names, and writes under the old ones have not ended yet. Nothing was forwarded.',
   unfenced:
-    'This route has begun to enforce, and earlier writes that were not fenced have not ended or settled yet. Nothing was forwarded. Try again.',
+    'This route has begun to enforce, and earlier writes that were not fenced have not ended or settled yet. Nothing was forwarded.',
   unknown:
-    'The proxy started without its store, so it waits as after a crash: an earlier run may have forwarded writes without fencing. Nothing was forwarded. Try again.',
+    'The proxy started without its store, so it waits as after a crash: an earlier run may have forwarded writes without fencing. Nothing was forwarded.',
 }
 
 const UNRECORDED =

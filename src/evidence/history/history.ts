@@ -59,7 +59,8 @@ export const HISTORY_EVENTS = [
   'reloaded',
   /**
    * Writes of the owner that got an upstream response. With the `result` `overlapped`: an observed
-   * write was still open when a newer owner's began.
+   * write was still open when a newer owner's began. Any other `result` is the status of an error,
+   * or of a write that settles or was overdue, such as `503` or `grpc 13`.
    */
   'write',
   /** The scope's mark was created or raised. */
@@ -80,6 +81,7 @@ export const HISTORY_EVENTS = [
   /** A write waited at the barrier for too long. `result` is `left` if the client gave up first. */
   'barrier_timeout',
   'superseded',
+  /** With the `result` `overdue`: a write that had timed out has ended without a response. */
   'outcome_unknown',
   /** Manual overrides. */
   'released_by_hand',
@@ -124,6 +126,8 @@ export interface NewEvent {
   readonly by?: string | undefined
   /** How long the write or the wait took that has just ended, in whole milliseconds. */
   readonly durationMs?: number | undefined
+  /** How long newer owners wait after this write. */
+  readonly settleMs?: number | undefined
 }
 
 /** An entry as queries return it. All values are JSON. */
@@ -139,6 +143,10 @@ export interface HistoryEntry {
    * of `BRIEF_MS`. Absent for brief writes that no takeover has met.
    */
   readonly durationMs?: number
+  /** The longest of these writes or waits, if there are several. Absent in entries of 2.0.0. */
+  readonly longestMs?: number
+  /** How long after `until` newer owners had to wait for the last of these writes. */
+  readonly settleMs?: number
   readonly route?: string
   readonly scope?: string
   readonly token?: string

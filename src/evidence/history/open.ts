@@ -242,7 +242,8 @@ function changesOf(batch: readonly Entry[]): Requests['write'] {
   const changed: RowUpdate[] = []
   for (const entry of batch) {
     const { id, at, event, route, scope, token, holder, result, by } = entry
-    const state: State = [entry.until, entry.count, entry.mark, entry.sender, entry.durationMs]
+    const { until, count, mark, sender, durationMs, longestMs, settleMs } = entry
+    const state: State = [until, count, mark, sender, durationMs, longestMs, settleMs]
     if (id !== undefined) changed.push([id, state])
     else fresh.push([at, event, route, scope, token, holder, result, by, state])
   }

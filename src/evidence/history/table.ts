@@ -26,24 +26,27 @@ export const NEW_TABLE = `
     traceId TEXT,
     method TEXT,
     path TEXT,
-    durationMs INTEGER
+    durationMs INTEGER,
+    longestMs INTEGER,
+    settleMs INTEGER
   ) STRICT;
   CREATE INDEX IF NOT EXISTS entries_by_event ON entries (event);
   CREATE INDEX IF NOT EXISTS entries_by_scope ON entries (scope) WHERE scope IS NOT NULL;
 `
 
-/** Adds the column that a history from before 2.0.0 lacks. */
+/** Adds the columns that the history of an earlier release lacks. That release can still use it. */
 export function upgradeTable(db: Database): void {
-  const column = db.prepare("SELECT 1 FROM pragma_table_info('entries') WHERE name = 'durationMs'")
-  if (column.get() !== undefined) return
+  const column = db.prepare("SELECT 1 FROM pragma_table_info('entries') WHERE name = ?")
+  const lacking = () => ['durationMs', 'longestMs', 'settleMs'].filter((name) => !column.get(name))
+  if (lacking().length === 0) return
   db.transaction(() => {
-    // Another process may have added it meanwhile.
-    if (column.get() === undefined) db.exec('ALTER TABLE entries ADD COLUMN durationMs INTEGER')
+    // Another process may have added them meanwhile.
+    for (const name of lacking()) db.exec(`ALTER TABLE entries ADD COLUMN ${name} INTEGER`)
   }).immediate()
 }
 
 const COLUMNS =
-  'id, until, count, event, route, scope, token, mark, holder, result, "by", requestId, remote, client, traceId, method, path, durationMs'
+  'id, until, count, event, route, scope, token, mark, holder, result, "by", requestId, remote, client, traceId, method, path, durationMs, longestMs, settleMs'
 
 /** A new entry. Tuples are cheaper to send to the thread than objects. */
 export type NewRow = readonly [
@@ -68,6 +71,8 @@ export type State = readonly [
   /** `SenderColumns` as JSON. */
   sender: string | undefined,
   durationMs?: number | undefined,
+  longestMs?: number | undefined,
+  settleMs?: number | undefined,
 ]
 
 /** The most entries deleted at a time, so that requests can run in between. */
@@ -239,11 +244,11 @@ function prepare(db: Database) {
       .pluck(),
     has: db.prepare<[number]>('SELECT 1 FROM entries WHERE id = ?'),
     insert: db.prepare(`
-      INSERT INTO entries (until, count, durationMs, mark, requestId, remote, client, traceId,
-        method, path, id, event, route, scope, token, holder, result, "by")
-      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`),
+      INSERT INTO entries (until, count, durationMs, longestMs, settleMs, mark, requestId, remote,
+        client, traceId, method, path, id, event, route, scope, token, holder, result, "by")
+      VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`),
     change: db.prepare(`
-      UPDATE entries SET until = ?, count = ?, durationMs = ?, mark = ?,
+      UPDATE entries SET until = ?, count = ?, durationMs = ?, longestMs = ?, settleMs = ?, mark = ?,
         requestId = ?, remote = ?, client = ?, traceId = ?, method = ?, path = ?
       WHERE id = ?`),
     count: db
@@ -262,9 +267,17 @@ function prepare(db: Database) {
 
 const NOBODY: SenderColumns = [null, null, null, null, null, null]
 
-function columnsOf([until, count, mark, sender, durationMs]: State): unknown[] {
+function columnsOf([
+  until,
+  count,
+  mark,
+  sender,
+  durationMs,
+  longestMs,
+  settleMs,
+]: State): unknown[] {
   const from = sender === undefined ? NOBODY : (JSON.parse(sender) as SenderColumns)
-  return [until, count, durationMs, formatIfAny(mark), ...from]
+  return [until, count, durationMs, longestMs, settleMs, formatIfAny(mark), ...from]
 }
 
 interface Row {

@@ -41,9 +41,8 @@ export class Tally {
     const entry = this.#find(happened, from, key) ?? this.#begin(happened, now, from, key)
     entry.count++
     const isLeftOut = entry.event === 'left_out'
-    if (happened.durationMs !== undefined && !isLeftOut) entry.addPeriod(happened.durationMs, now)
+    if (!isLeftOut) entry.update(happened, now)
     entry.until = now
-    if (!isLeftOut) entry.mark = happened.mark
     if (entry.isWaiting) return
     entry.isWaiting = true
     if (sender !== undefined && !isLeftOut) entry.sender = textOf(from ?? sender())
@@ -206,6 +205,8 @@ export class Entry {
   until: number
   count = 0
   durationMs: number | undefined
+  longestMs: number | undefined
+  settleMs: number | undefined
   /** A recent sender, encoded by `textOf`. */
   sender: string | undefined
   /** The row id. Undefined until the entry is written. */
@@ -228,8 +229,14 @@ export class Entry {
     this.previous = previous
   }
 
-  /** Joins the period to the previous one, or replaces that after a pause. Set `until` afterwards. */
-  addPeriod(durationMs: number, now: number): void {
+  /** Adds the details of an event. Set `until` afterwards. */
+  update({ mark, settleMs, durationMs }: NewEvent, now: number): void {
+    this.mark = mark
+    this.settleMs = settleMs
+    if (durationMs === undefined) return
+    if (this.durationMs !== undefined)
+      this.longestMs = Math.max(this.longestMs ?? this.durationMs, durationMs)
+    // The period joins the previous one, or replaces that after a pause.
     const isJoined = now - durationMs < this.until + BRIEF_MS
     const joinedMs = (this.durationMs ?? 0) + now - this.until
     this.durationMs = isJoined ? Math.max(durationMs, joinedMs) : durationMs

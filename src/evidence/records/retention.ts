@@ -10,6 +10,7 @@ export function dropDetails(record: RouteRecord, since: number): void {
   record.slowest = record.slowest.filter(isKept)
   record.overdue = record.overdue.filter(isKept)
   record.unfinished = record.unfinished.filter(isKept)
+  record.scopes &&= record.scopes.filter(isKept)
   if (record.timeout !== undefined && !isKept(record.timeout)) record.timeout = undefined
   const { recent } = record
   recent.stale = recent.stale.filter(({ until }) => until >= since)

@@ -1,4 +1,5 @@
 /** Creates, updates and combines the record of one route. */
+import { ownCopy } from '../../base/text.ts'
 import type { Outcome } from '../../model/outcome.ts'
 import { createRecentWrites } from './recent.ts'
 import { addDropped } from './retention.ts'
@@ -71,6 +72,21 @@ export function countOutcome(
   if (outcome.kind !== 'responded' && outcome.why === 'timeout') record.lastTimeoutAt = now
 }
 
+const MAX_SCOPES = 20
+const SCOPES_PER_REASON = 5
+
+/**
+ * Keeps the last few scopes of each reason. `reason` is a failure at the API, as in
+ * `RecentWrite.result`. For a write that was let through, it is `stale` or `OVERLAPPED`.
+ */
+export function recordScope(record: RouteRecord, scope: string, reason: string, at: number): void {
+  const { scopes = [] } = record
+  const others = scopes.filter((one) => one.reason !== reason)
+  const alike = scopes.filter((one) => one.reason === reason && one.scope !== scope)
+  const kept = [...others, ...alike.slice(1 - SCOPES_PER_REASON)].slice(1 - MAX_SCOPES)
+  record.scopes = [...kept, { scope: ownCopy(scope), reason, at }]
+}
+
 /**
  * Counts a 4xx response to an observed write. An API that rejects the proxy itself, for example
  * because of its `Host`, already does so in observe mode.
@@ -109,6 +125,9 @@ export function addEarlier(record: RouteRecord, earlier: RouteRecord): void {
   record.slowest = record.slowest.reduce(addSlowWrite, earlier.slowest)
   record.overdue = record.overdue.reduce(addSlowWrite, earlier.overdue)
   record.timeout ??= earlier.timeout
+  const later = record.scopes ?? []
+  if (earlier.scopes !== undefined) record.scopes = earlier.scopes
+  for (const { scope, reason, at } of later) recordScope(record, scope, reason, at)
   const isKnown = (status: number) => record.unfinished.some((one) => one.status === status)
   record.unfinished.push(...earlier.unfinished.filter(({ status }) => !isKnown(status)))
 }

@@ -198,6 +198,8 @@ export function createSchema() {
     timeout: maybe(timedOutWrite),
     /** For each status in `settleAfter` below 400: the last write that got it. */
     unfinished: z.array(unfinishedWrite),
+    /** See `recordScope`. Absent before 3.0.0. */
+    scopes: z.array(z.object({ scope: text, reason: text, at: time })).optional(),
     rows: z.array(refusalGroup),
     /** The groups that have left `rows`, by reason and disposition. */
     dropped: z.array(droppedRefusals).optional(),

@@ -9,6 +9,7 @@
 import { settingsOf, type Evidence } from './evidence.ts'
 import type { Finding, Severity } from './finding.ts'
 import { KINDS } from './kinds.ts'
+import { isPresent } from './present.ts'
 import { judgeTimes, judgeUnreachable } from './topics/api.ts'
 import { judgeInvalid, judgeLeaseRefusals, judgeProxies } from './topics/clients.ts'
 import { judgeCutOffs } from './topics/cut-offs.ts'
@@ -40,9 +41,11 @@ const RULES: readonly ((evidence: Evidence) => Iterable<Finding>)[] = [
   judgeEnforcement,
 ]
 
-/** All findings, the most urgent first. */
+/** All findings. What is wrong now comes first, and then the most severe. */
 export function conclude(evidence: Evidence): Finding[] {
-  return RULES.flatMap((rule) => [...rule(evidence)]).sort((a, b) => rank(a) - rank(b))
+  const isLater = (finding: Finding) => Number(!isPresent(finding, evidence.now))
+  const findings = RULES.flatMap((rule) => [...rule(evidence)])
+  return findings.sort((a, b) => isLater(a) - isLater(b) || rank(a) - rank(b))
 }
 
 const URGENCY = Object.keys(KINDS)

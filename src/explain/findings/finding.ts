@@ -103,6 +103,8 @@ export interface LastingCondition extends Judged, Ways {
   readonly cause: string
   readonly remedy: string
   readonly since: string
+  /** When a wait ends, if that is known. */
+  readonly endsAt?: string | undefined
 }
 
 /**
@@ -491,6 +493,12 @@ export interface RouteView {
   readonly lastTimeoutAt?: string | undefined
   /** The slowest write, measured from its last byte to the end of the response. */
   readonly slowest?: { readonly durationMs: number; readonly example: WriteExample } | undefined
+  /**
+   * The last few scopes in which a write has failed at the API, newest first. `reason` is a status,
+   * `reset` or `timeout`. If a late write was let through, it is `stale` or `overlapped`.
+   */
+  readonly scopes?:
+    readonly { readonly scope: string; readonly reason: string; readonly at: string }[] | undefined
   readonly refusals: readonly RefusalView[]
 }
 

@@ -17,7 +17,7 @@ import {
 } from '../../evidence/records/types.ts'
 import type { RefusedRequests } from '../views.ts'
 import { addedRoute, currentMode } from './current-route.ts'
-import { isoTime, isRecent, routeRecords, showExample, type Recorded } from './evidence.ts'
+import { isoTime, isRecent, latest, routeRecords, showExample, type Recorded } from './evidence.ts'
 import type { RefusalView, RouteView } from './finding.ts'
 
 /** Routes without a write are added only until the table has this many rows. */
@@ -77,6 +77,7 @@ export function countRefused({ reports, routes, now }: Recorded): RefusedRequest
   )
   return {
     ...(grant !== undefined && isRecent(grant.at, now) && { hold: grant.hold }),
+    ...(periods.length > 0 && { until: isoTime(latest(periods.map(({ until }) => until))) }),
     writes: sumBy(periods, ({ writes }) => writes),
     leases: sumBy(periods, ({ leases }) => leases),
     names: names
@@ -113,6 +114,11 @@ function mergeRoute(records: readonly [Current, ...Current[]], evidence: Recorde
     ...rows.map((group) => ({ ...group, isOutdated: isOutdated(group, evidence) })),
     ...dropped.map(withoutDetails),
   ])
+  const scopes = records
+    .flatMap((record) => record.scopes ?? [])
+    .filter(({ at }) => isRecent(at, evidence.now))
+    .sort((a, b) => b.at - a.at)
+    .map((one) => ({ ...one, at: isoTime(one.at) }))
   return {
     route,
     mode,
@@ -126,6 +132,7 @@ function mergeRoute(records: readonly [Current, ...Current[]], evidence: Recorde
       Math.max(lastTimeoutAt, timeout?.at ?? 0),
     ),
     slowest: slowest && { durationMs: slowest.durationMs, example: showExample(slowest.example) },
+    ...(scopes.length > 0 && { scopes }),
     refusals: groupBy(groups, groupKey).map(mergeGroups),
   }
 }

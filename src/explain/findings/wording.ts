@@ -2,11 +2,13 @@
  * Formats the requests, senders, routes and reasons of findings. Paths and senders are untrusted
  * client input.
  */
+import { unique } from '../../base/lists.ts'
 import { HOLDS } from '../scope/entries.ts'
 import { senderOf } from '../scope/owners.ts'
-import type { Advice } from '../remedies/advice.ts'
+import { lookAt, type Advice } from '../remedies/advice.ts'
 import { CHOOSE } from '../remedies/remedies.ts'
-import { listNames, readable, sentence } from '../words.ts'
+import type { Overview } from '../views.ts'
+import { listFirst, listNames, readable, sentence } from '../words.ts'
 import type { ApiFailing, LastingCondition, MarksLost, WriteExample, Writer } from './finding.ts'
 
 export interface Described {
@@ -17,6 +19,38 @@ export interface Described {
   /** What the short form of `status` leaves out. */
   readonly detail?: string | undefined
   readonly advice: readonly Advice[]
+}
+
+/** The last few scopes in which writes on these routes have met with this reason, newest first. */
+export function lastScopes(
+  overview: Overview,
+  routes: readonly string[],
+  isMeant: (one: { readonly reason: string; readonly at: string }) => boolean,
+): string[] {
+  const all = overview.routes.flatMap(({ route, scopes = [] }) =>
+    routes.includes(route) ? scopes : [],
+  )
+  const newestFirst = all.filter(isMeant).sort((a, b) => b.at.localeCompare(a.at))
+  return unique(newestFirst.map(({ scope }) => scope))
+}
+
+/** Adds the scopes to the text, and a look at the first one to the last remedy. */
+export function withScopes<T extends Pick<Described, 'text' | 'advice'>>(
+  described: T,
+  scopes: readonly string[],
+): T {
+  const [first] = scopes
+  if (first === undefined) return described
+  const names = listFirst(
+    scopes.map((scope) => `"${readable(scope)}"`),
+    3,
+  )
+  const text = `${described.text} That was in ${names}.`
+  return {
+    ...described,
+    text,
+    advice: [...described.advice, { ...lookAt(first), isNextStep: true }],
+  }
 }
 
 export function atReplica({ replica, isLocal }: Pick<ApiFailing, 'replica' | 'isLocal'>): string {
@@ -94,4 +128,26 @@ const REASONS: ReadonlyMap<string, string> = new Map([
 
 export function nameReason(reason: string): string {
   return REASONS.get(reason) ?? readable(reason, 30)
+}
+
+const FAILURES: ReadonlyMap<string, string> = new Map([
+  ['reset', 'lost the connection to the API'],
+  ['timeout', 'timed out'],
+  ['unreachable', 'could not connect to the API'],
+  ['missing', 'had no token'],
+  ['malformed', 'had a malformed token'],
+])
+
+/** Completes "3 …". */
+export function nameFailure(reason: string, count = 1): string {
+  const were = count === 1 ? 'was' : 'were'
+  if (reason === 'stale') return `${were} stale`
+  if (reason === 'unmatched') return 'matched no route'
+  if (Number(reason) > 0) return `got ${readable(reason)} from the API`
+  return FAILURES.get(reason) ?? `${were} refused (${nameReason(reason)})`
+}
+
+/** Whether a write has got a 5xx or no response. */
+export function isApiFailure(reason: string): boolean {
+  return Number(reason) >= 500 || reason === 'reset' || reason === 'timeout'
 }

@@ -1,4 +1,5 @@
 import type { Procedure, Step } from '../../base/explanation.ts'
+import { command, readable } from '../words.ts'
 
 /**
  * A step in `status`, `show` and the page. Its `text` includes its placeholders and its risk,
@@ -13,6 +14,12 @@ export interface Advice extends Step, Procedure {
   readonly isNextStep?: true
   /** Set if the advice is to do nothing. Leave it out next to other advice that needs action. */
   readonly isNothing?: true
+  /** The scope that `command` shows. The page links to it instead. */
+  readonly scope?: string
+}
+
+export function lookAt(scope: string): Advice {
+  return { text: `Look at ${readable(scope)}.`, command: command('show', scope), scope }
 }
 
 export function nothing(why: string): Advice {

@@ -4,7 +4,7 @@
  */
 import type { HistoryEntry, HistoryEvent } from '../../evidence/history/history.ts'
 import { adviseOnCause } from '../../model/settle-advice.ts'
-import { nothing, type Advice } from '../remedies/advice.ts'
+import { lookAt, nothing, type Advice } from '../remedies/advice.ts'
 import { remedyFor } from '../remedies/remedies.ts'
 import { HOUR, command, duration, readable, timeLeft } from '../words.ts'
 import { nounOf, wasLetThrough } from './entries.ts'
@@ -12,6 +12,7 @@ import { hadOutlyingMark } from './high-mark.ts'
 import { sendersOf, wasResumed } from './owners.ts'
 import {
   isUnowned,
+  lastFailureOf,
   settleMsOf,
   type Behind,
   type Blocker,
@@ -54,6 +55,7 @@ function onHistory(situation: Situation): Advice[] {
   )
   const hasGaps = lately(situation, 'left_out').length > 0 || situation.view.trouble !== undefined
   return [
+    ...(lastFailureOf(situation) === undefined ? [] : remedyFor('api_error')),
     ...(hasTimedOut ? remedyFor('timed_out') : []),
     ...(others.length > 0 ? remedyFor('other_scope', { who: sendersOf(others) }) : []),
     ...(hasGaps ? [INCOMPLETE] : []),
@@ -126,14 +128,10 @@ function onWaiting(situation: Situation, first: Waiting, blocker: Blocker): Advi
       return onOpenWrites(situation, first, blocker)
     case 'settling':
       return onSettling(situation, first, blocker)
-    case 'other scope':
-      return [
-        {
-          text: `Look at ${readable(blocker.scope)}.`,
-          why: 'The write is sent when all of its scopes are free. It blocks nobody here.',
-          command: command('show', blocker.scope),
-        },
-      ]
+    case 'other scope': {
+      const why = 'The write is sent when all of its scopes are free. It blocks nobody here.'
+      return [{ ...lookAt(blocker.scope), why }]
+    }
     case 'unseen': {
       const why =
         'Older writes may be in flight at another replica, or from before a restart. The wait ends when they have ended or settled.'
@@ -190,6 +188,7 @@ function onSettling(
 
 function describeCause(cause: Behind<'settling'>['cause']): string {
   if (cause?.is === 'status') return `a ${cause.status}`
+  if (cause?.is === 'grpc') return `the gRPC status ${cause.status}`
   if (cause?.is === 'overdue') return 'the proxy has closed the connection of an overdue write'
   if (cause?.is === 'unknown') return 'an unknown outcome, or messages on a WebSocket'
   return 'an unknown outcome, messages on a WebSocket, or a status such as 202 or 504'

@@ -4,6 +4,7 @@
  */
 import type { HistoryEntry, HistoryEvent } from '../../evidence/history/history.ts'
 import type { HoldCause } from '../../model/hold.ts'
+import { isGrpcServerError, isGrpcTimeout } from '../../model/settle.ts'
 
 /** The `result` of stale and unissued writes on a route that only observes. */
 export const OBSERVED = 'observed'
@@ -104,6 +105,19 @@ export function wouldBeRefused({ result }: HistoryEntry): string {
 /** Whether these observed writes were still open when a newer owner began to write. */
 export function isOverlapped({ event, result }: HistoryEntry): boolean {
   return event === 'write' && result === 'overlapped'
+}
+
+/** The API's status, if the history has kept it: `503`, or `gRPC status 13`. */
+export function statusOf(entry: HistoryEntry): string | undefined {
+  if (entry.event !== 'write' || isOverlapped(entry)) return undefined
+  return entry.result?.replace('grpc', 'gRPC status')
+}
+
+/** Whether the API has responded to these writes with a server error. */
+export function hasFailed({ event, result = '' }: HistoryEntry): boolean {
+  if (event !== 'write') return false
+  const code = Number(result.replace('grpc', ''))
+  return result.startsWith('grpc') ? isGrpcServerError(code) || isGrpcTimeout(code) : code >= 500
 }
 
 /**

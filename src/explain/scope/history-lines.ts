@@ -6,8 +6,10 @@ import { BRIEF_MS, type HistoryEntry, type HistoryEvent } from '../../evidence/h
 import { nameReason } from '../findings/wording.ts'
 import { duration, type Tone } from '../words.ts'
 import {
+  hasFailed,
   OBSERVED,
   READ_RESULTS,
+  statusOf,
   TAKES_OVER,
   wasLetThrough,
   withoutDoubles,
@@ -41,7 +43,7 @@ export function historyLinesOf(entries: readonly HistoryEntry[]): HistoryLine[] 
       until,
       scope,
       event: count === 1 ? event : `${event} ×${count}`,
-      tone: TONES.get(event),
+      tone: hasFailed(entry) ? 'wait' : TONES.get(event),
       token,
       mark,
       ...senderCells(entry),
@@ -87,6 +89,7 @@ const REPEATED: readonly HistoryEvent[] = [
 interface Folded extends HistoryEntry {
   /** The history has merged several requests, and kept just one of them. */
   readonly isExample: boolean
+  readonly longestMs: number
 }
 
 /** Merges equal entries while their scope keeps the same owner. */
@@ -107,6 +110,7 @@ function folded(entries: readonly HistoryEntry[]): Folded[] {
     lines[index] = {
       ...(line ?? entry),
       count,
+      longestMs: Math.max(line?.longestMs ?? 0, entry.longestMs ?? entry.durationMs ?? 0),
       isExample: entry.count > 1 || (line !== undefined && (line.isExample || isTimed)),
     }
     ofScope.set(key, index)
@@ -132,12 +136,14 @@ function senderCells(line: Folded): Pick<HistoryLine, 'who' | 'address'> {
 }
 
 function whatOf(line: Folded, takeovers: readonly HistoryEntry[]): string {
-  const { method, path, isExample } = line
+  const { method, path, isExample, settleMs } = line
   const request = [method, path].filter((part) => part !== undefined).join(' ')
   const facts = [
     describeResult(line),
     wasLetThrough(line) ? wouldBeRefused(line) : undefined,
     describeDuration(line, takeovers),
+    // Rounded up, because a wait of a minute has lost a few milliseconds when the write ends.
+    settleMs === undefined ? undefined : `blocks new owners for ${duration(settleMs + 999)}`,
   ]
   const fate = facts.filter((fact) => fact !== undefined).join(', ')
   return [isExample ? example(request) : request, fate].filter((part) => part !== '').join(': ')
@@ -154,11 +160,14 @@ const RESULTS: ReadonlyMap<string, string> = new Map([
   ['overtaken', 'cut off by a takeover'],
   ['reset', 'the connection to the API broke'],
   ['timeout', 'the API timed out'],
+  ['overdue', 'no response came after the timeout'],
   ['unreachable', 'no connection to the API'],
   ['stopping', 'the proxy stopped'],
 ])
 
-function describeResult({ event, result }: HistoryEntry): string | undefined {
+function describeResult(entry: HistoryEntry): string | undefined {
+  const [{ event, result }, status] = [entry, statusOf(entry)]
+  if (status !== undefined) return `${status} from the API`
   if (result === undefined || event === 'left_out') return result
   if (event === 'barrier_timeout' && result === 'busy') return 'older writes had not ended'
   if (event === 'outcome_unknown' && result === 'unavailable') return 'cut off by the proxy'
@@ -166,18 +175,17 @@ function describeResult({ event, result }: HistoryEntry): string | undefined {
 }
 
 function describeDuration(
-  { event, scope, token, until, durationMs }: HistoryEntry,
+  { event, scope, token, until, count, durationMs, longestMs }: Folded,
   takeovers: readonly HistoryEntry[],
 ): string | undefined {
   if (durationMs === undefined) return undefined
-  if (event === 'barrier_wait') return `waited ${duration(durationMs)} for older writes`
+  const time = `${count > 1 ? 'up to ' : ''}${duration(longestMs)}`
+  if (event === 'barrier_wait') return `waited ${time} for older writes`
   const end = Date.parse(until)
   // A lease is granted just as the last older write ends.
   const isDuring = (at: number) => at >= end - durationMs && at <= end + BRIEF_MS
   const wasOvertaken = takeovers.some(
     (one) => one.scope === scope && one.mark === token && isDuring(Date.parse(one.at)),
   )
-  return wasOvertaken
-    ? `sent before the takeover, took ${duration(durationMs)}`
-    : `in flight for ${duration(durationMs)}`
+  return wasOvertaken ? `sent before the takeover, took ${time}` : `in flight for ${time}`
 }

@@ -1,7 +1,7 @@
 import { groupBy, sumBy } from '../../base/lists.ts'
 import { BRIEF_MS, type HistoryEntry, type HistoryEvent } from '../../evidence/history/history.ts'
 import { countOf, listFirst, MINUTE, readable, thousands } from '../words.ts'
-import { isOverlapped, OBSERVED, READ_RESULTS } from './entries.ts'
+import { hasFailed, isOverlapped, OBSERVED, READ_RESULTS } from './entries.ts'
 import { isOlder, senderOf, type Owner } from './owners.ts'
 import { isUnowned, type Situation } from './situation.ts'
 import { waitOf } from './urgency.ts'
@@ -16,7 +16,7 @@ export interface Lane {
   readonly tookOver?: number | undefined
   /** In their order, without overlaps, and not in the future. */
   readonly spans: readonly Span[]
-  /** Its ended writes and waits, if the history has their duration. They lie on top of `spans`. */
+  /** Its ended writes and waits, and their settling, from the history. They lie on top of `spans`. */
   readonly ended: readonly Span[]
   readonly dots: readonly Dot[]
   /** Counts its stale writes, and names their senders. */
@@ -30,16 +30,17 @@ export interface Lane {
  * - `quiet`: a silent owner.
  * - `over`: no longer the owner.
  * - `open`: has a write in flight.
+ * - `settles`: has a write that may still take effect.
  * - `waits`: blocked by another client.
  */
 export interface Span {
-  readonly is: 'owns' | 'quiet' | 'over' | 'open' | 'waits'
+  readonly is: 'owns' | 'quiet' | 'over' | 'open' | 'settles' | 'waits'
   readonly from: number
   readonly to: number
 }
 
 /** The writes that stand out. `passed` are stale writes that were only observed. */
-export const SIGNS = ['refused', 'passed', 'overlapped', 'unknown'] as const
+export const SIGNS = ['refused', 'passed', 'overlapped', 'unknown', 'failed'] as const
 
 export type Sign = (typeof SIGNS)[number]
 
@@ -68,7 +69,7 @@ function laneOf(situation: Situation, owner: Owner): Lane {
     isOwner: owner === situation.owner && ownedUntil(situation, owner) === undefined,
     tookOver: owner.tookOver,
     spans: spansOf(situation, owner, ended).filter(({ from, to }) => from < to),
-    ended,
+    ended: [...settlingSpansOf(owner, now), ...ended],
     dots: owner.entries.flatMap(dotsOf).filter(({ at }) => at <= now),
     stale: describeStale(owner),
     unblockedBy: waitsSince(situation, owner) === undefined ? undefined : blocker?.unblockedBy,
@@ -103,6 +104,13 @@ function endedSpansOf({ view, now }: Situation, owner: Owner): Span[] {
     if (token !== owner.token || durationMs === undefined) return []
     const to = Math.min(now, Date.parse(until))
     return { is: event === 'barrier_wait' ? 'waits' : 'open', from: to - durationMs, to }
+  })
+}
+
+function settlingSpansOf({ entries }: Owner, now: number): Span[] {
+  return entries.flatMap(({ until, settleMs }) => {
+    const from = Math.min(now, Date.parse(until))
+    return settleMs === undefined ? [] : { is: 'settles', from, to: Math.min(now, from + settleMs) }
   })
 }
 
@@ -167,6 +175,7 @@ function dotsOf(entry: HistoryEntry): Dot[] {
 function kindOf(entry: HistoryEntry): Dot['is'] | undefined {
   if (entry.result === READ_RESULTS.observe) return undefined
   if (isOverlapped(entry)) return 'overlapped'
+  if (hasFailed(entry)) return 'failed'
   const is = DOTS.get(entry.event)
   return is === 'refused' && entry.result === OBSERVED ? 'passed' : is
 }

@@ -1,8 +1,10 @@
+import { NIGHTLY_MS } from '../../base/duration.ts'
 import { maxBy } from '../../base/lists.ts'
 import type { SettleCause } from '../../model/settle-cause.ts'
 import type { LeaseView, Overview, ScopeView, Settings, WriteView } from '../views.ts'
 import type { HistoryEntry } from '../../evidence/history/history.ts'
 import { MINUTE, readable } from '../words.ts'
+import { hasFailed } from './entries.ts'
 import { highMarkOf, sinceReset, type HighMark } from './high-mark.ts'
 import {
   grantingTo,
@@ -129,6 +131,13 @@ export function ownerName({ owners, owner }: Situation, token: string): string {
   const name = owners.find((each) => each.token === token)?.name
   if (name === undefined) return `token ${readable(token)}`
   return name === owner.name && token !== owner.token ? `${name} (token ${readable(token)})` : name
+}
+
+/** The scope's last write, if that has got a server error, or has lost its connection. */
+export function lastFailureOf({ view, now }: Situation): HistoryEntry | undefined {
+  const last = view.history.find(({ event }) => event === 'write' || event === 'outcome_unknown')
+  if (last === undefined || now - Date.parse(last.until) >= NIGHTLY_MS) return undefined
+  return hasFailed(last) || last.result === 'reset' ? last : undefined
 }
 
 /** The newest owner, if it waits for older writes to end. */

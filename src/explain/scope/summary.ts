@@ -1,8 +1,9 @@
 /** Builds the lists of scopes on the page. `../status/` builds the overall status. */
 import { groupBy } from '../../base/lists.ts'
-import { nameReason } from '../findings/wording.ts'
+import { OVERLAPPED } from '../../evidence/records/types.ts'
+import { isApiFailure, nameFailure, nameReason } from '../findings/wording.ts'
 import { MOST_BUSY, MOST_RECENT, type Overview, type RecentEntry } from '../views.ts'
-import { ago, andOthers, countOf, duration, readable, type Tone } from '../words.ts'
+import { ago, andOthers, countOf, duration, HOUR, readable, type Tone } from '../words.ts'
 import { causeOf, nounOf, TAKES_OVER, wasLetThrough } from './entries.ts'
 import { senderOf } from './owners.ts'
 import { scopeSettingsOf, situationOf, type Situation } from './situation.ts'
@@ -37,6 +38,13 @@ export function groupScopes(overview: Overview): Group[] {
       .map((one) => ({ scope: one.view.scope, text: describeState(one) }))
   const recent = (isListed: (entry: RecentEntry) => boolean) =>
     describeRecent(overview.recent.filter(isListed), now)
+  const recorded = (isListed: (reason: string) => boolean, name: (reason: string) => string) =>
+    overview.routes
+      .flatMap(({ scopes = [] }) => scopes)
+      .filter(({ reason, at }) => isListed(reason) && now - Date.parse(at) < HOUR)
+      .sort((a, b) => b.at.localeCompare(a.at))
+      .map(({ scope, reason, at }) => ({ scope, text: `a write ${name(reason)}, ${ago(at, now)}` }))
+  const overlapped = recorded((reason) => reason === OVERLAPPED, nameReason)
   const [stuck, blocked] = [busy('stuck'), busy('waiting')]
   // Omit new owners while scopes are blocked, because they would distract from the waits.
   const owners =
@@ -48,15 +56,19 @@ export function groupScopes(overview: Overview): Group[] {
     { title: 'Blocked', tone: 'wait', scopes: blocked },
     { title: 'Continues automatically', tone: 'wait', scopes: busy('soon') },
     { title: 'No response yet', tone: 'wait', scopes: busy('slow') },
+    { title: 'Failed at the API', tone: 'wait', scopes: recorded(isApiFailure, nameFailure) },
     { title: 'Queued for a lease', scopes: busy('queued') },
-    { title: 'Writes let through', tone: 'refused', scopes: recent(wasLetThrough) },
+    {
+      title: 'Writes let through',
+      tone: 'refused',
+      scopes: [...recent(wasLetThrough), ...overlapped],
+    },
     { title: 'Writes refused', tone: 'refused', scopes: recent(wasRefused) },
     { title: 'New owners', scopes: owners },
   ]
   const listed = new Set<string>()
   return groups.flatMap((group) => {
-    const scopes = group.scopes.filter(({ scope }) => !listed.has(scope))
-    for (const { scope } of scopes) listed.add(scope)
+    const scopes = group.scopes.filter(({ scope }) => !listed.has(scope) && listed.add(scope))
     return scopes.length === 0 ? [] : { ...group, scopes }
   })
 }

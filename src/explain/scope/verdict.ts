@@ -1,13 +1,17 @@
+import { maxBy } from '../../base/lists.ts'
+import type { SettleCause } from '../../model/settle-cause.ts'
 import { formatToken } from '../../model/token.ts'
 import { nameRequest } from '../findings/wording.ts'
 import type { ScopeView } from '../views.ts'
 import { ago, counted, duration, readable, strong, timeLeft, type RichText } from '../words.ts'
+import { statusOf } from './entries.ts'
 import { resetOf, type HighMark } from './high-mark.ts'
 import { describeOverdue } from './overdue.ts'
 import { senderOf, wasResumed } from './owners.ts'
 import {
   ownerName,
   isUnowned,
+  lastFailureOf,
   type Behind,
   type Blocker,
   type Situation,
@@ -39,10 +43,16 @@ function presentState(situation: Situation): RichText[] {
   const wrongMark = highMark === undefined ? [] : [tooHigh(highMark)]
   if (first !== undefined && blocker !== undefined) {
     const stuck = waitOf(situation) === 'stuck' ? [STUCK] : []
-    return [blocked(situation, first, blocker), ...stuck, ...wrongMark]
+    const failure = blocker.is === 'settling' ? [] : lastFailure(situation)
+    return [blocked(situation, first, blocker), ...stuck, ...wrongMark, ...failure]
   }
   const headline = highMark === undefined ? [ownership(situation)] : wrongMark
-  return [...headline, ...slowWrite(situation), ...pendingSettle(situation)]
+  const settle = pendingSettle(situation)
+  return [
+    ...headline,
+    ...slowWrite(situation),
+    ...(settle.length > 0 ? settle : lastFailure(situation)),
+  ]
 }
 
 const STUCK: RichText = [waits('That is longer than the settings allow'), '.']
@@ -70,15 +80,30 @@ function slowWrite({ view, now }: Situation): RichText[] {
 /** Mentions a settling write that blocks nobody yet. */
 function pendingSettle({ view, now }: Situation): RichText[] {
   const leftOf = (until: string | undefined) => (until === undefined ? 0 : Date.parse(until) - now)
-  const hereMs = Math.max(0, ...view.settling.map(({ until }) => leftOf(until)))
+  const last = maxBy(view.settling, ({ until }) => leftOf(until))
+  const hereMs = Math.max(0, leftOf(last?.until))
   const elsewhereMs = leftOf(view.settlingElsewhereUntil)
   if (elsewhereMs > hereMs) {
     return [[`Older ${SILENT_WRITES} may still take effect, for ${duration(elsewhereMs)}.`]]
   }
   if (hereMs === 0) return []
-  return [
-    [`The API may still be working on a write, so a new owner would wait ${duration(hereMs)}.`],
-  ]
+  const fact = `The API may still be working on a write${afterStatus(last?.cause)}`
+  return [[fact, ', so ', waits(`a new owner would wait ${duration(hereMs)}`), '.']]
+}
+
+/** Continues a sentence about a settling write. Empty if no status has caused the wait. */
+export function afterStatus(cause: SettleCause | undefined): string {
+  if (cause?.is === 'grpc') return ` after its gRPC status ${cause.status}`
+  return cause?.is === 'status' ? ` after its ${cause.status}` : ''
+}
+
+function lastFailure(situation: Situation): RichText[] {
+  const last = lastFailureOf(situation)
+  if (last === undefined) return []
+  const status = statusOf(last)
+  const fact =
+    status === undefined ? 'lost its connection to the API' : `got ${status} from the API`
+  return [['The last write ', waits(fact), `, ${ago(last.until, situation.now)}.`]]
 }
 
 const SILENT_WRITES = 'writes of an earlier run or a silent replica'
@@ -129,14 +154,21 @@ function behindWrites(situation: Situation, { writes, since }: Behind<'writes'>)
 function behindSettle(
   situation: Situation,
   first: Waiting,
-  { token, unblockedBy }: Behind<'settling'>,
+  { token, cause, unblockedBy }: Behind<'settling'>,
 ): RichText {
   const wait = waits(`has to wait for up to ${timeLeft(unblockedBy, situation.now)}`)
   const writes =
     token === undefined
       ? [`older ${SILENT_WRITES}`]
       : ['a write of ', strong(ownerName(situation, token))]
-  return [strong(first.who), ' ', wait, ': ', ...writes, ' may still take effect.']
+  return [
+    strong(first.who),
+    ' ',
+    wait,
+    ': ',
+    ...writes,
+    ` may still take effect${afterStatus(cause)}.`,
+  ]
 }
 
 function describeLease({ now }: Situation, blocker: Behind<'lease'>): RichText {

@@ -8,7 +8,17 @@ import { isRecent } from '../findings/evidence.ts'
 import type { Finding, RouteView, Severity } from '../findings/finding.ts'
 import { kindOf } from '../findings/kinds.ts'
 import { countReads, describeReads, lastLostReads } from '../findings/topics/reads.ts'
-import { nameReason, nameRoute, nameWriters, type Described } from '../findings/wording.ts'
+import { eventTimeOf, hasWorkedSince, isPresent } from '../findings/present.ts'
+import {
+  isApiFailure,
+  lastScopes,
+  nameFailure,
+  nameReason,
+  nameRoute,
+  nameWriters,
+  withScopes,
+  type Described,
+} from '../findings/wording.ts'
 import { STALE } from '../../evidence/records/types.ts'
 import { firstRemedy, type Advice } from '../remedies/advice.ts'
 import { remedyFor } from '../remedies/remedies.ts'
@@ -26,23 +36,40 @@ import {
 
 export interface Headline extends Described {
   /**
-   * `neutral`: all findings are notes, but requests were refused, have timed out or have failed at
-   * the API.
+   * `neutral`: requests were refused, have timed out or have failed at the API, but that is no
+   * finding. Or the findings are about the past.
    */
   readonly severity: Severity | 'neutral'
 }
 
-/** The headline if all findings are notes. */
+/**
+ * Whether the first problem has the headline. Past events give way to a later failure at the API
+ * and, unless they need action, to a later success.
+ */
+export function isLedBy(problems: readonly Finding[], overview: Overview): boolean {
+  const failedAt = describeFailure(overview)?.at ?? ''
+  return problems.some((finding) => {
+    const at = eventTimeOf(finding)
+    if (at === undefined || isPresent(finding, Date.parse(overview.now))) return true
+    return failedAt <= at && (finding.severity === 'action' || !hasWorkedSince(overview, at))
+  })
+}
+
+/** The headline if no finding has it. */
 export function describeHealth(overview: Overview): Headline {
   const passed = describePassed(overview)
   const detail = `${countOf(overview.total, 'scope', 'has', 'have')} a mark.`
   const refusals = describeRefusals(overview)
   const timeout = describeTimeout(overview)
   const failure = describeFailure(overview)
-  if ((refusals ?? timeout ?? failure) === undefined)
-    return { severity: 'note', title: 'All is well.', text: passed, detail, advice: [] }
+  if ((refusals ?? timeout ?? failure) === undefined) {
+    const facts = { text: passed, detail, advice: [] }
+    return overview.findings.every(({ severity }) => severity === 'note')
+      ? { severity: 'note', title: 'All is well.', ...facts }
+      : { severity: 'neutral', title: 'Writes pass now.', ...facts }
+  }
   const forRefusals = refusals === undefined ? [] : remedyRefusals(overview)
-  const forFailure = failure === undefined ? [] : remedyFor('api_error')
+  const forFailure = failure?.advice ?? []
   const forTimeout = timeout === undefined ? [] : remedyFor('timed_out')
   // No write has worked on that route since, so "Writes pass" would have no evidence.
   if (failure?.isLast === true) {
@@ -83,9 +110,8 @@ export function describeBasis(overview: Overview, form: 'short' | 'full'): strin
     findings.filter(({ kind }) => kind === 'replica_unreadable').length,
   )
   const all = replicas.length + 1
-  const sentences = [
-    `${silent > 0 ? `${all - silent} of ` : ''}${countOf(all, 'replica')} answered.`,
-  ]
+  const share = silent > 0 ? `${all - silent} of ` : ''
+  const sentences = all > 1 ? [`${share}${all} replicas answered.`] : []
   const isNews = (since = '') =>
     form === 'full' ||
     routes.every(({ fenced, lastSuccessAt = '' }) => fenced === 0 || lastSuccessAt <= since)
@@ -117,6 +143,15 @@ export function describeLostWork(headline: Finding | undefined, overview: Overvi
     `In the last 26 hours, ${countRefused(writes, leases)}, ${notCounting(leases)}.`,
     ...names,
   ]
+}
+
+/** States a failure at the API that has just happened, unless a finding counts it. */
+export function describeNewFailure(overview: Overview): string[] {
+  const failure = describeFailure(overview)
+  if (failure === undefined) return []
+  const { text, at } = failure
+  const isCounted = overview.findings.some((one) => 'reasons' in one && one.until >= at)
+  return !isCounted && Date.parse(overview.now) - Date.parse(at) < JUST_FAILED_MS ? [text] : []
 }
 
 /** Explains the count in "Writes pass, but …". */
@@ -204,7 +239,7 @@ const JUST_FAILED_MS = 5 * MINUTE
  * Describes the last failure at the API. `isLast` means that no write has worked on its route since.
  * Leaves timeouts to `describeTimeout`.
  */
-function describeFailure(overview: Overview): { text: string; isLast: boolean } | undefined {
+function describeFailure(overview: Overview) {
   const now = Date.parse(overview.now)
   const failures = overview.routes
     .flatMap(({ route, lastFailureAt: at, lastTimeoutAt, lastSuccessAt = '' }) =>
@@ -215,9 +250,14 @@ function describeFailure(overview: Overview): { text: string; isLast: boolean } 
     )
   const last = maxBy(failures, ({ at }) => Date.parse(at))
   if (last === undefined) return undefined
-  const since = last.isLast ? ', and none has worked there since' : ''
-  const text = `A write to ${nameRoute(last.route)} got a 5xx or no response ${ago(last.at, now)}${since}.`
-  return { text, isLast: last.isLast }
+  const { route, at, isLast } = last
+  const isMeant = (one: { reason: string; at: string }) => one.at === at && isApiFailure(one.reason)
+  const reason = overview.routes.flatMap(({ scopes = [] }) => scopes).find(isMeant)?.reason
+  const fate = reason === undefined ? 'got a 5xx or no response' : nameFailure(reason)
+  const since = isLast ? ', and none has worked there since' : ''
+  const text = `A write to ${nameRoute(route)} ${fate} ${ago(at, now)}${since}.`
+  const facts = { at, isLast, text, advice: remedyFor('api_error') }
+  return withScopes(facts, lastScopes(overview, [route], isMeant))
 }
 
 /** Prefers refusals that only a worker can cause over those that any scanner can cause. */
@@ -232,17 +272,19 @@ function remedyRefusals(overview: Overview): readonly Advice[] {
   const routed = listed.filter(
     (one) => one.kind === 'refusals' && !(hasNames && one.reason === 'unscoped'),
   )
-  const last = maxBy(routed, ({ until }) => Date.parse(until))
-  if (last !== undefined) {
-    const { advice } = kindOf(last).describe(last, overview, Date.parse(now))
-    return [...forNames, ...firstRemedy(advice)]
-  }
-  if (hasNames) return forNames
-  if (refused.hold !== undefined) return remedyFor('unavailable', { hold: refused.hold })
+  const advice = routed
+    .toSorted((a, b) => b.until.localeCompare(a.until))
+    .flatMap((one) => kindOf(one).describe(one, overview, Date.parse(now)).advice)
+  if (hasNames || advice.length > 0) return [...forNames, ...firstRemedy(advice)]
+  // What the proxy itself has caused needs no remedy once writes pass again.
+  const isOver = refused.until !== undefined && hasWorkedSince(overview, refused.until)
+  if (refused.hold !== undefined && !isOver) return remedyFor('unavailable', { hold: refused.hold })
   const reads = lastLostReads(overview)
   if (reads !== undefined)
     return firstRemedy(describeReads(reads, overview, Date.parse(now)).advice)
   const unrouted = listed.find(({ kind }) => kind === 'no_route')
-  if (unrouted === undefined || refused.leases > 0) return remedyFor('unlisted')
-  return remedyFor('unmatched', { who: nameWriters(unrouted) })
+  if (unrouted !== undefined && (refused.leases === 0 || isOver))
+    return remedyFor('unmatched', { who: nameWriters(unrouted) })
+  const hasMistakes = findings.some(({ kind }) => kind === 'invalid_requests')
+  return hasMistakes || (!isOver && routed.length === 0) ? remedyFor('unlisted') : []
 }

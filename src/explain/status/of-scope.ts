@@ -46,7 +46,10 @@ export function describeScopeStatus(
   const others = findings.filter(
     (finding) => kindOf(finding).inShow === 'all' || isHere(finding) || !hasOwnSteps,
   )
-  const advice = adviceOn(others, overview)
+  // The statements name their scopes, so a step that only leads to one adds nothing here.
+  const advice = adviceOn(others, overview).filter(
+    ({ scope, text }) => scope === undefined && own.every((step) => step.text !== text),
+  )
   return {
     statements: describeAll(findings, overview),
     advice: [...own.filter(({ isNothing }) => !isNothing || advice.length === 0), ...advice],

@@ -9,7 +9,14 @@ import type { Described } from '../findings/wording.ts'
 import { firstRemedy, type Advice } from '../remedies/advice.ts'
 import type { Overview } from '../views.ts'
 import { counted, type RichText } from '../words.ts'
-import { describeBasis, describeHealth, describeLostWork, type Headline } from './headline.ts'
+import {
+  describeBasis,
+  describeHealth,
+  describeLostWork,
+  describeNewFailure,
+  isLedBy,
+  type Headline,
+} from './headline.ts'
 import { describeNames, describeRoutes, FULL, SHORT, type RouteLines } from './table.ts'
 
 export interface Statement extends Described {
@@ -50,8 +57,8 @@ export function describeStatus(overview: Overview, linksScopes = false): Status 
   const problems = findings.filter(isProblem)
   const notes = findings.filter((one) => !isProblem(one))
   const advised = problems.filter((one) => !(linksScopes && 'scopes' in one))
-  const top = withHeadline(describeAll(problems, overview), problems[0], overview)
-  const advice = problems.length === 0 ? top.headline.advice : adviceOn(advised, overview)
+  const top = withHeadline(describeAll(problems, overview), problems, overview)
+  const advice = distinct([...top.headline.advice, ...adviceOn(advised, overview)])
   return {
     ...top,
     basis: describeBasis(overview, 'full'),
@@ -74,11 +81,11 @@ export function summarizeStatus(overview: Overview): Status {
   const brief = ({ severity, title, text }: Statement) => ({ severity, title, text, advice: [] })
   const summarize = (all: readonly Finding[]) =>
     describeAll(all, overview, MAX_OF_KIND.short).map(brief)
-  const top = withHeadline(summarize(problems), problems[0], overview)
+  const top = withHeadline(summarize(problems), problems, overview)
   const stepsOf = (finding: Finding) => firstRemedy(describe(finding, overview).advice)
   const remedies = problems.filter((one) => !isAboutEnforcing(one)).map(stepsOf)
   const steps = [
-    ...(problems.length === 0 ? [top.headline.advice] : []),
+    top.headline.advice,
     ...remedies.filter((remedy) => remedy.length > 0).slice(0, ADVISED),
     ...problems.filter(isAboutEnforcing).map(stepsOf),
   ]
@@ -147,13 +154,19 @@ function isAboutEnforcing({ kind }: Finding): boolean {
   return kind === 'not_enforcing'
 }
 
+/** The headline has advice only if it is no finding. */
 function withHeadline(
   statements: readonly Statement[],
-  first: Finding | undefined,
+  findings: readonly Finding[],
   overview: Overview,
 ): Pick<Status, 'headline' | 'problems'> {
   const [headline, ...problems] = statements
-  if (headline === undefined) return { headline: describeHealth(overview), problems }
-  const text = [headline.text, ...describeLostWork(first, overview)].join(' ').trim()
-  return { headline: { ...headline, text }, problems }
+  if (headline === undefined || !isLedBy(findings, overview))
+    return { headline: describeHealth(overview), problems: statements }
+  const facts = [
+    headline.text,
+    ...describeNewFailure(overview),
+    ...describeLostWork(findings[0], overview),
+  ]
+  return { headline: { ...headline, text: facts.join(' ').trim(), advice: [] }, problems }
 }

@@ -2,11 +2,12 @@
  * Adds writes, and refused reads, to the history. A request with several scopes gets a separate
  * entry in each.
  */
+import { outcomeOf, type ExchangeFacts, type Outcome } from '../../model/outcome.ts'
 import type { Sender, WriteInfo } from '../../model/sender.ts'
 import { BRIEF_MS } from '../../evidence/history/history.ts'
 import { READ_RESULTS } from '../../explain/scope/entries.ts'
 import { REFUSALS } from '../../http/problems.ts'
-import type { ForwardedWrite, WriteEvent } from '../../core/proxy/write-event.ts'
+import type { WriteEvent } from '../../core/proxy/write-event.ts'
 import type { Request } from '../../core/proxy/request.ts'
 import type { ReportDependencies } from './dependencies.ts'
 import type { RefusalReport } from '../../core/proxy/refusal.ts'
@@ -25,21 +26,8 @@ export function noteWrite(
     if (event.at === 'commit') return
     for (const { route, scope, token } of write.parts ?? [write])
       history.note({ event: 'barrier_timeout', route, scope, token, result: 'left' }, sender)
-  } else if (event.kind !== 'refused' && event.decision === 'accepted') {
-    const { outcome } = event
-    const tookMs = durationOf(event)
-    for (const { route, scope, token, isOverlapped, overtakenBy } of write.parts ?? [write]) {
-      // Without its duration, a write that ends after a takeover would seem to have been stale.
-      const durationMs = tookMs >= BRIEF_MS || overtakenBy !== undefined ? tookMs : undefined
-      if (outcome.kind === 'unknown')
-        history.note(
-          { event: 'outcome_unknown', route, scope, token, result: outcome.why, durationMs },
-          sender,
-        )
-      else if (outcome.kind === 'responded' && isOverlapped !== true)
-        history.note({ event: 'write', route, scope, token, durationMs }, sender)
-    }
-  }
+  } else if (event.kind !== 'refused' && event.decision === 'accepted')
+    noteEnd(deps, write, event.outcome, event.upstreamMs, sender)
   if (refusal === undefined) return
   noteCauses(deps, refusal, sender)
   if (write.parts === undefined) return
@@ -48,8 +36,43 @@ export function noteWrite(
     history.note({ event: name, route, scope, token, result: 'other_scope' }, sender)
 }
 
-function durationOf({ write: { sentAt = Infinity }, upstreamMs = 0 }: ForwardedWrite): number {
-  return sentAt === Infinity ? upstreamMs : Math.ceil(performance.now() - sentAt)
+/** Notes the real end of a write that has gone on after its timeout. */
+export function noteOverdueEnd(
+  deps: ReportDependencies,
+  write: WriteInfo,
+  facts: ExchangeFacts,
+): void {
+  noteEnd(deps, write, outcomeOf(facts), facts.upstreamMs, write.sender, true)
+}
+
+function noteEnd(
+  { history }: ReportDependencies,
+  write: WriteInfo,
+  outcome: Outcome,
+  upstreamMs: number | undefined,
+  sender: WriteInfo['sender'],
+  wasOverdue = false,
+): void {
+  if (outcome.kind === 'unsent') return
+  const { sentAt = Infinity, request } = write
+  const tookMs = sentAt === Infinity ? (upstreamMs ?? 0) : Math.ceil(performance.now() - sentAt)
+  const settleMs = request && request.settleMs > 0 ? Math.ceil(request.settleMs) : undefined
+  const event = outcome.kind === 'unknown' ? 'outcome_unknown' : 'write'
+  const result = resultOf(outcome, wasOverdue, settleMs !== undefined)
+  for (const { route, scope, token, isOverlapped, overtakenBy } of write.parts ?? [write]) {
+    // Without its duration, a write that ends after a takeover would seem to have been stale.
+    const durationMs = tookMs >= BRIEF_MS || overtakenBy !== undefined ? tookMs : undefined
+    if (event !== 'write' || isOverlapped !== true)
+      history.note({ event, route, scope, token, result, durationMs, settleMs }, sender)
+  }
+}
+
+/** Undefined for an ordinary write, so that those share an entry whatever their status is. */
+function resultOf(outcome: Outcome, wasOverdue: boolean, settles: boolean): string | undefined {
+  if (outcome.kind !== 'responded') return wasOverdue ? 'overdue' : outcome.why
+  const { status, grpcStatus } = outcome
+  if (status < 400 && grpcStatus !== undefined) return `grpc ${grpcStatus}`
+  return status >= 400 || settles || wasOverdue ? String(status) : undefined
 }
 
 export function noteWait({ history }: ReportDependencies, write: WriteInfo, ms: number): void {

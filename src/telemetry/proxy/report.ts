@@ -18,7 +18,7 @@ import type { ProxyEvents } from '../../core/proxy/events.ts'
 import { UNROUTED, settleRuleFor, type Plan } from '../../core/proxy/plan.ts'
 import { BufferCondition } from './buffer-condition.ts'
 import type { ReportDependencies, ReportSettings } from './dependencies.ts'
-import { noteRefusedRead, noteUnenforced, noteWait, noteWrite } from './history.ts'
+import { noteOverdueEnd, noteRefusedRead, noteUnenforced, noteWait, noteWrite } from './history.ts'
 import { logCutOff, logOverdueEnd, logRefusedRead, logUnenforced, logWrite } from './log.ts'
 import { exampleOfRead, isRewrite, recordIfEndless, recordInvalid, recordWrite } from './records.ts'
 import { describeRefusal, type RefusalReport } from '../../core/proxy/refusal.ts'
@@ -128,6 +128,7 @@ export class Report implements ProxyEvents {
   }
 
   overdueEnded(request: Request, write: WriteInfo, facts: ExchangeFacts): void {
+    noteOverdueEnd(this.#deps, write, facts)
     logOverdueEnd(this.#deps, request, write, facts)
     // Only a response shows how long the write really took.
     if (facts.status !== undefined) this.stillOpen(request, facts.upstreamMs ?? 0)
@@ -170,7 +171,7 @@ export class Report implements ProxyEvents {
     // Record only the first overlapped part: the history has an entry for each scope, but the
     // records count whole writes.
     if (parts.filter((part) => part.isOverlapped).length === 1)
-      recorder.recordOverlap(request, route, recording)
+      recorder.recordOverlap(request, write, recording)
   }
 
   // Every request

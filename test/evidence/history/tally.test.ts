@@ -189,3 +189,13 @@ test('long writes share an entry, whose duration covers those that follow each o
   tally.note({ ...write('/a'), durationMs: 3_000 }, START + 20_000)
   assert.deepEqual([long?.count, long?.durationMs], [3, 3_000])
 })
+
+test('an entry keeps the longest of its writes, whether they overlap or pause', () => {
+  const tally = new Tally()
+  tally.note({ ...write('/a'), durationMs: 40_000 }, START + 5_000)
+  tally.note({ ...write('/a'), durationMs: 40_000 }, START + 15_000)
+  const [entry] = tally.take()
+  assert.deepEqual([entry?.durationMs, entry?.longestMs], [50_000, 40_000])
+  tally.note({ ...write('/a'), durationMs: 2_000 }, START + 30_000)
+  assert.equal(entry?.longestMs, 40_000)
+})

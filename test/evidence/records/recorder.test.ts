@@ -151,7 +151,7 @@ test('every change is marked for storing, and an ordinary read is not', () => {
   for (const change of [
     () => play(it, 'missing'),
     () => recorder.recordOpen(write, JOBS, 1, recording),
-    () => recorder.recordOverlap(write, JOBS, recording),
+    () => recorder.recordOverlap(write, { route: JOBS, scope: '/jobs/17' }, recording),
     () => recorder.recordExchange({ kind: 'unsent', why: 'unreachable' }, recording),
     () => recorder.recordExchange(OK, recording),
     () => recorder.recordInvalid({ reason: 'invalid', sender: 'a' }, undefined),

@@ -48,7 +48,8 @@ test('those writes count as outdated, because their settings are not known', () 
 
 test('their refusals count as lost work for 26 hours', () => {
   const it = upgraded()
-  assert.deepEqual(countRefused(it.evidence()), { writes: 3, leases: 2, names: [] })
+  const until = '2027-01-05T15:05:06.312Z'
+  assert.deepEqual(countRefused(it.evidence()), { writes: 3, leases: 2, names: [], until })
   it.now += 26 * HOUR_MS
   assert.deepEqual(countRefused(it.evidence()), { writes: 0, leases: 0, names: [] })
 })

@@ -32,7 +32,11 @@ function troubled(): Evidence {
   it.recorder.recordInvalid({ reason: 'invalid', sender: '10.0.0.1' }, undefined)
   for (const result of ['stale', 'missing', 'malformed'])
     it.record('PUT /files/a', result, 'observed')
-  it.recorder.recordOverlap(it.request('PUT /files/a'), '/files/{f}', it.settings.recording)
+  it.recorder.recordOverlap(
+    it.request('PUT /files/a'),
+    { route: '/files/{f}', scope: '/files/a' },
+    it.settings.recording,
+  )
   play(it, 'stale /jobs/1, stale /jobs/2, stale /jobs/3', { write: { isBelowFloor: true } })
   play(it, '3 x 500 /users/a')
   play(it, '5 x 404 /files/a, 10 x missing, 2 x unreachable, 30s, unreachable')
@@ -63,10 +67,10 @@ test('no finding hides another, the most urgent comes first, and a cause before 
       'action response_timeout',
       'action stale_forwarded',
       'action writes_overlapped',
+      'warning settling_after_restart',
       'warning not_enforcing',
       'action refusals',
       'action refusals',
-      'warning settling_after_restart',
       'warning condition',
       'warning nothing_fenced_yet',
       'note condition',

@@ -80,7 +80,11 @@ test('the totals have the observed writes, until their route enforces', () => {
   }
   const until = iso(it.now)
   play(it, '1h, incomplete /files/a')
-  it.recorder.recordOverlap(it.request('PUT /files/a'), FILES.path, it.settings.recording)
+  it.recorder.recordOverlap(
+    it.request('PUT /files/a'),
+    { route: FILES.path, scope: '/jobs/17' },
+    it.settings.recording,
+  )
   const totals = () => factsOf(it.conclude(), 'not_enforcing', 'writes', 'wouldRefuse', 'until')
   assert.deepEqual(totals(), [[6, 4, until]])
   assert.equal(observed(it).since, since)

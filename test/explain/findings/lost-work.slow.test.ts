@@ -87,7 +87,12 @@ test('writes, invalid writes and lease requests are counted once each, with thei
     await until(() => client.received.includes(' 400 '))
   }
   const { refused, routes } = await it.overview()
-  assert.deepEqual(refused, { writes: 4, leases: 4, names: ['bakup', 'old', 'reprot'] })
+  assert.deepEqual(refused, {
+    writes: 4,
+    leases: 4,
+    names: ['bakup', 'old', 'reprot'],
+    until: '2026-03-03T09:14:09.000Z',
+  })
   const rows = routes.flatMap(({ refusals }) =>
     refusals.map(({ count, name }) => `${count} ${name}`),
   )
@@ -97,5 +102,10 @@ test('writes, invalid writes and lease requests are counted once each, with thei
 test('a request for a lease counts as one while the lease service is off', async (t) => {
   const it = await stage(t)
   await it.send('POST /_fencing/leases')
-  assert.deepEqual((await it.overview()).refused, { writes: 0, leases: 1, names: [] })
+  assert.deepEqual((await it.overview()).refused, {
+    writes: 0,
+    leases: 1,
+    names: [],
+    until: '2026-03-03T09:14:01.000Z',
+  })
 })

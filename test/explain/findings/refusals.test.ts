@@ -60,7 +60,11 @@ test('one refusal by a bug in the proxy is a warning', () => {
 test('a stale or overlapping write stays after later writes, and is a note once its route no longer observes', () => {
   const it = new Recorded(OBSERVED)
   it.record('PUT /jobs/1', 'stale', 'observed')
-  it.recorder.recordOverlap(it.request('PUT /jobs/1'), JOBS, it.settings.recording)
+  it.recorder.recordOverlap(
+    it.request('PUT /jobs/1'),
+    { route: JOBS, scope: '/jobs/17' },
+    it.settings.recording,
+  )
   it.record('PUT /jobs/1', 'accepted', 'observed')
   assert.deepEqual(ofRefusals(it), ['action stale_forwarded', 'action writes_overlapped'])
   it.reload({ routes: [{ path: JOBS }, { path: '/files/{f}', mode: 'observe' }] })

@@ -41,6 +41,7 @@ test('the writes of all replicas add up', () => {
     lastFailureAt: iso(start + 3),
     lastTimeoutAt: undefined,
     lastSuccessAt: iso(start + 4),
+    scopes: [{ scope: '/jobs/1', reason: '500', at: iso(start + 3) }],
   })
   assert.equal(slowest?.durationMs, 9)
   assert.deepEqual(

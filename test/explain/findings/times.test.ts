@@ -85,8 +85,8 @@ test('each route has one finding, with its slowest write and its limit', () => {
   play(it, '2h, 200, 200 /files/a', { upstreamMs: 7_000 })
   const facts = ['route', 'durationMs', 'limitMs', 'at']
   assert.deepEqual(factsOf(it.conclude(), 'response_timeout', ...facts), [
-    [JOBS, 8_000, 6_000, at],
     ['/files/{f}', 7_000, 6_000, iso(it.now)],
+    [JOBS, 8_000, 6_000, at],
   ])
 })
 

@@ -159,9 +159,7 @@ describe('an unknown outcome', () => {
       verdict(SETTLING),
       'worker-q has to wait for up to 2 s: a write of worker-p may still take effect.',
     )
-    assert.deepEqual(advice(SETTLING), [
-      'Nothing. After an unknown outcome, messages on a WebSocket, or a status such as 202 or 504, the API gets time to finish. Then worker-q writes.',
-    ])
+    assert.match(advice(SETTLING).join(), /^Check the log of the API\./)
   })
 })
 

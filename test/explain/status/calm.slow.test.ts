@@ -119,7 +119,7 @@ describe("the API's last failure", () => {
     it.pass(4 * MINUTE)
     const text = await statusOf(it)
     assert.match(text, /^Writes pass, but at least one has failed at the API\./)
-    assert.match(text, /got a 5xx or no response 4 min 2 s ago\./)
+    assert.match(text, /got 500 from the API 4 min 2 s ago\./)
     it.pass(MINUTE)
     assert.match(await statusOf(it), /^All is well/)
   })
@@ -134,7 +134,10 @@ describe("the API's last failure", () => {
     await it.send(WRITE)
     const text = await statusOf(it)
     assert.match(text, FAILED)
-    assert.match(text, /since\. In the last 26 hours, 1 write was refused.* timed out /)
+    assert.match(
+      text,
+      /since\. That was in "\/jobs\/2"\. In the last 26 hours, 1 write was refused.* timed out /,
+    )
     assert.match(text, /What to do\n {2}- Check the log of the API\.\n.*sends no token/)
     await it.send(WRITE, 42)
     assert.match(await statusOf(it), /^Writes pass, but 1 was refused.* timed out .* got a 5xx/)

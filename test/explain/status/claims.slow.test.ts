@@ -113,7 +113,7 @@ describe('the headline', () => {
       ['409'],
     )
     await it.restart()
-    assert.match(await statusOf(it), /^All is well.*\n1 replica answered\.\n/)
+    assert.match(await statusOf(it), /^All is well.*\n\n/)
   })
 })
 

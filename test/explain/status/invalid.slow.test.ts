@@ -38,7 +38,7 @@ test('status says that invalid requests are refused even while observing', async
   const it = await stage(t, {}, { observe: true })
   await it.send('PUT /jobs/17/state', 1)
   await sendRaw(it, UNENCODED)
-  await it.expect('warning not_enforcing', 'warning invalid_requests')
+  await it.expect('warning invalid_requests', 'warning not_enforcing')
   assert.match(
     (await it.run('status')).text,
     /^Not enforcing yet.* 1 write was refused, not counting stale/,

@@ -193,9 +193,9 @@ test('a late write is still reported after a loss has lowered the mark', async (
   )
   await it.expect(
     'action stale_forwarded',
-    'warning not_enforcing',
     'warning settling_after_restart',
     'warning writes_cut_off',
+    'warning not_enforcing',
   )
 })
 

@@ -80,9 +80,9 @@ test('an observed write that times out is reported, also after it has got a rout
   assert.equal((await it.send('PUT /jobs/17/hang', 1)).status, 504)
   await it.expect(
     'action response_timeout',
+    'warning writes_failing',
     'warning not_enforcing',
     'action no_route',
-    'warning writes_failing',
   )
   // The next write waits for the new route, and by default only for about responseTimeout.
   await it.reload({ upstream, fence: { takeoverTimeout: '1m' } })

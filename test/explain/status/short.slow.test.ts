@@ -63,7 +63,7 @@ test('if the API rejects every observed write, status gives the status and names
   const it = await stage(t, { routes: undefined }, { observe: true })
   for (let i = 0; i < 3; i++) await it.send('POST /load/status403')
   await it.restart()
-  await it.expect('warning not_enforcing', 'action no_route', 'warning writes_failing')
+  await it.expect('warning writes_failing', 'warning not_enforcing', 'action no_route')
   const { text } = await it.run('status')
   assert.match(text, /None of the last 3 writes .* the last got 403 from the API/)
   assert.ok(
@@ -89,7 +89,10 @@ test('one name that the API rejects is not blamed on the Host header', async (t)
   for (let i = 0; i < 8; i++) await send('PUT /a/status403', 'backup')
   for (let i = 0; i < 5; i++) await send('PUT /b', 'report')
   const text = await inTerminal(it)
-  assert.match(text, /^The writes of backup fail at the API\..* - Check the log of the API\. More/)
+  assert.match(
+    text,
+    /^The writes of backup fail at the API\..* - Check the log of the API\. - Look at backup\./,
+  )
 })
 
 test('show does not say that there is nothing to do, beside a finding about the route', async (t) => {

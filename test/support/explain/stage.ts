@@ -172,6 +172,7 @@ function withoutMeasurements(text: string): string {
   return text
     .replace(/the slowest [\d.]+ m?s \([^)]*\)/g, 'the slowest …')
     .replace(/(would wait|  in) \d s/g, '$1 … s')
+    .replace(/, in flight for \d s/g, '')
     .replace(/took [\d.]+ m?s/g, 'took …')
     .replace(/[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}/g, 'ID')
 }

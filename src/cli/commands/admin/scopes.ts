@@ -124,7 +124,7 @@ export async function listStuck(
  */
 function routeWaitsOf({ findings }: Overview): string[] {
   const causes = findings.flatMap((finding) =>
-    finding.kind === 'condition' && finding.code === 'routesWaiting' ? finding.cause : [],
+    finding.kind === 'condition' && finding.event === 'routes_waiting' ? finding.cause : [],
   )
   return [...new Set(causes)]
 }

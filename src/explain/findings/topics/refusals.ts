@@ -30,12 +30,15 @@ import type {
   Severity,
   WriteExample,
 } from '../finding.ts'
+import { hasWorkedSince } from '../present.ts'
 import {
+  lastScopes,
   nameReason,
   nameRequest,
   nameRoute,
   nameWriter,
   nameWriters,
+  withScopes,
   type Described,
 } from '../wording.ts'
 import { withoutMisjudged } from '../wrong-marks.ts'
@@ -232,22 +235,23 @@ function factsOf(groups: Alike) {
   }
 }
 
-export function describeUnordered(finding: Refusals, _: Overview, now: number): Described {
-  const { kind, severity, handling, route, count, until } = finding
+export function describeUnordered(finding: Refusals, overview: Overview, now: number): Described {
+  const { kind, severity, handling, route, reason, count, until } = finding
   const from = `to ${nameRoute(route)} from ${nameWriters(finding)}`
   const last = count === 1 ? ago(until, now) : `the last ${ago(until, now)}`
   const when = severity === 'note' && handling === 'observed' ? ' before the route enforced' : ''
   const advice = remedyFor('landed_late')
+  const scopes = lastScopes(overview, [route], (one) => one.reason === reason)
   if (kind === 'stale_forwarded') {
     const text = `${countOf(count, 'stale write')} ${from} ${count === 1 ? 'was' : 'were'} forwarded, ${last}.`
-    return { title: `Stale writes were let through${when}.`, text, advice }
+    return withScopes({ title: `Stale writes were let through${when}.`, text, advice }, scopes)
   }
-  return {
-    title: `Writes of two owners overlapped${when}.`,
-    text: `${countOf(count, 'write')} ${from} had not ended when a newer owner's began, ${last}.`,
-    detail: 'Enforcing holds the newer write back.',
-    advice,
-  }
+  const title = `Writes of two owners overlapped${when}.`
+  const text = `${countOf(count, 'write')} ${from} had not ended when a newer owner's began, ${last}.`
+  return withScopes(
+    { title, text, detail: 'Enforcing holds the newer write back.', advice },
+    scopes,
+  )
 }
 
 /** Describes the writes only briefly, because the table of routes lists their details. */
@@ -294,6 +298,7 @@ function describeRouted(finding: NoRoute, overview: Overview, now: number): Desc
 function remedyRefusals(finding: Refusals, overview: Overview): Advice[] {
   const { handling, reason, hold, route, example, uncorrected, reads = [] } = finding
   if (handling === 'passed') return []
+  if (TRANSIENT.has(reason) && hasWorkedSince(overview, finding.until, route)) return []
   const questions = askIfReads(finding, overview)
   if (questions.length > 0 && isReadOnly(example.method)) return questions
   if (uncorrected?.length === 0) return questions

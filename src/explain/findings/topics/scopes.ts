@@ -5,9 +5,10 @@ import { describeOverdue } from '../../scope/overdue.ts'
 import { adviseOnFirstResponding } from '../../scope/unending.ts'
 import { situationOf } from '../../scope/situation.ts'
 import { urgencyOf, type Urgency } from '../../scope/urgency.ts'
+import { lookAt } from '../../remedies/advice.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
 import { MOST_BUSY, type Overview, type ScopeView } from '../../views.ts'
-import { command, counted, listFirst, readable } from '../../words.ts'
+import { counted, listFirst, readable } from '../../words.ts'
 import type { Evidence } from '../evidence.ts'
 import type { Finding, ScopesAffected, Severity } from '../finding.ts'
 import type { Described } from '../wording.ts'
@@ -42,7 +43,7 @@ export function describeScopes(
     scopes.map((one) => `"${readable(one)}"`),
     3,
   )
-  const advice = [{ text: `Look at ${readable(scope)}.`, command: command('show', scope) }]
+  const advice = [lookAt(scope)]
   const views = overview.busy.filter((view) => scopes.includes(view.scope))
   const overdue = describeOverdue(
     views.flatMap((view) => view.writes),

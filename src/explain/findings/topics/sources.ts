@@ -249,14 +249,15 @@ export function describeSettings({ severity, replicas, settings }: ModesDiffer):
   }
 }
 
-export function* judgeConditions({ reports }: Recorded): Iterable<Finding> {
+export function* judgeConditions({ reports, now }: Recorded): Iterable<Finding> {
   const workedAt = latest(routeRecords({ reports }).map(({ lastSuccessAt }) => lastSuccessAt))
   for (const { replica, conditions } of reports) {
     for (const condition of conditions) {
       const { severity, event, code, summary, cause, remedy, since, ways, highest } = condition
       // A replica may get only a scanner's connections, while the writes work at another one.
       if (event === 'handshake_failed' && workedAt > since) continue
-      const facts = { severity, replica, cause, ...ways }
+      const end = condition.leftMs ? { endsAt: isoTime(now + condition.leftMs) } : {}
+      const facts = { severity, replica, cause, ...ways, ...end }
       const at = isoTime(since)
       if (event === 'marks_lost')
         yield { kind: 'marks_lost', at, count: highest ? 1 : 0, ...highest, ...facts }
@@ -276,15 +277,16 @@ export function describeCondition(
   { busy }: Overview,
   now: number,
 ): Described {
-  const { event, code, summary, cause, remedy, since, replica } = finding
+  const { event, code, summary, cause, remedy, since, endsAt, replica } = finding
   const text = atReplica(finding) + readable(cause, MAX_ERROR_LENGTH)
   // A setting or a path at the start keeps its case.
   const isName = event === 'config_warning' || /^\S*[A-Z.[/:-]/.test(text)
+  const left = endsAt ? ` The wait lasts another ${timeLeft(Date.parse(endsAt), now)}.` : ''
   // A printed command acts on the responding replica, so it does not suit the condition of another.
   const steps = replica === undefined ? remedyOf(code) : undefined
   return {
     title: readable(summary, MAX_LENGTH),
-    text: isName ? text.replace(/\.?$/, '.') : sentence(text),
+    text: (isName ? text.replace(/\.?$/, '.') : sentence(text)) + left,
     detail: `The log has ${readable(event)}, since ${zonedTime(Date.parse(since), now)}.`,
     advice: inSequence([
       ...(steps ?? [{ text: readable(remedy, MAX_LENGTH) }]),

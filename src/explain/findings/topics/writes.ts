@@ -9,6 +9,7 @@ import {
   WORKED,
 } from '../../../evidence/records/types.ts'
 import { REFUSING } from '../../../model/condition-kinds.ts'
+import { inSequence, lookAt } from '../../remedies/advice.ts'
 import { remedyFor } from '../../remedies/remedies.ts'
 import { remedyUnrouted } from '../../remedies/routes.ts'
 import type { Overview } from '../../views.ts'
@@ -24,6 +25,7 @@ import {
 } from '../counted-writes.ts'
 import { isoTime, isRecent, latest, routeRecords, sendersOf, type Recorded } from '../evidence.ts'
 import type { ApiFailing, Finding, WritesRefused } from '../finding.ts'
+import { hasWorkedSince } from '../present.ts'
 import {
   factsOf,
   FAILURES_IN_A_ROW,
@@ -35,10 +37,12 @@ import {
 } from '../streaks.ts'
 import {
   atReplica,
-  nameReason,
+  lastScopes,
+  nameFailure,
   nameRoute,
   nameWriters,
   sayIfOutdated,
+  withScopes,
   type Described,
 } from '../wording.ts'
 
@@ -367,17 +371,21 @@ function countOf(writes: Writes): number {
 }
 
 export function describeFailing(finding: ApiFailing, overview: Overview, now: number): Described {
-  const { routes, reason, name } = finding
+  const { routes, reason, name, since } = finding
   // Writes under other names work, so the API does not reject the `Host` header.
   const cause = name !== undefined && Number(reason) > 0 ? 'api_error' : reason
   const where =
     routes.length > 3 ? counted(routes.length, 'route') : listNames(routes.map(nameRoute))
-  return {
+  const described = {
     title: `${nameWrites(finding)} ${reason === 'unreachable' ? 'have failed' : 'fail'} at the API.`,
     text: describeCounts(finding, `to ${where}`, now),
     detail: describeEnd(finding),
     advice: remedyFor(cause, { overview }),
   }
+  if (name !== undefined)
+    return { ...described, advice: inSequence([...described.advice, lookAt(name)]) }
+  const scopes = lastScopes(overview, routes, (one) => one.reason === reason && one.at >= since)
+  return withScopes(described, scopes)
 }
 
 /**
@@ -396,6 +404,8 @@ export function describeRefused(
   const { reason, hold, count, writes = count, name } = finding
   const route = name === undefined ? finding.route : finding.route.replace(underName(name), '')
   const isExplained = reason === 'stale' && overview.findings.some(blamesMark)
+  const isOver =
+    TRANSIENT.has(reason) && name === undefined && hasWorkedSince(overview, finding.until, route)
   const which = route === NO_ROUTE ? 'with a token and no route' : `to ${nameRoute(route)}`
   const refused = count < writes ? 'are often refused' : 'are refused'
   const who = nameWriters(finding)
@@ -409,7 +419,7 @@ export function describeRefused(
     title: `${nameWrites(finding)} ${TRANSIENT.has(reason) ? 'were told to try again' : refused}.`,
     text: describeCounts(finding, which, now),
     detail: describeEnd(finding),
-    advice: isExplained ? [] : advice,
+    advice: isExplained || isOver ? [] : advice,
   }
 }
 
@@ -451,7 +461,7 @@ function describeCounts(finding: Failing, where: string, now: number): string {
   const which = name === undefined ? where : 'under that name'
   const hold = 'hold' in finding ? finding.hold : undefined
   const describe = (result: string, count: number) =>
-    describeFailure(result === reason ? (hold ?? result) : result, count)
+    nameFailure(result === reason ? (hold ?? result) : result, count)
   const say = (counts: string) =>
     sentence(`${atReplica(finding)}${counts} ${ago(until, now)}`) + sayIfOutdated(finding)
   const isAlike = count === writes && (writes === 1 || reasons?.length === 1)
@@ -480,20 +490,3 @@ function describeCounts(finding: Failing, where: string, now: number): string {
 }
 
 const MAX_REASONS = 4
-
-const FAILURES: ReadonlyMap<string, string> = new Map([
-  ['reset', 'lost the connection to the API'],
-  ['timeout', 'timed out'],
-  ['unreachable', 'could not connect to the API'],
-  ['missing', 'had no token'],
-  ['malformed', 'had a malformed token'],
-])
-
-/** Completes "3 …". */
-function describeFailure(reason: string, count: number): string {
-  const were = count === 1 ? 'was' : 'were'
-  if (reason === 'stale') return `${were} stale`
-  if (reason === 'unmatched') return 'matched no route'
-  if (Number(reason) > 0) return `got ${readable(reason)} from the API`
-  return FAILURES.get(reason) ?? `${were} refused (${nameReason(reason)})`
-}
