@@ -1414,6 +1414,15 @@ components:
         - type: object
           required:
             - is
+            - status
+          properties:
+            is:
+              const: grpc
+            status:
+              type: number
+        - type: object
+          required:
+            - is
           properties:
             is:
               const: overdue
@@ -1445,6 +1454,12 @@ components:
         durationMs:
           type: number
           description: How long before `until` these writes were in flight, or these requests waited, without a pause of `BRIEF_MS`. Absent for brief writes that no takeover has met.
+        longestMs:
+          type: number
+          description: The longest of these writes or waits, if there are several. Absent in entries of 2.0.0.
+        settleMs:
+          type: number
+          description: How long after `until` newer owners had to wait for the last of these writes.
         route:
           type: string
         scope:
@@ -1582,6 +1597,12 @@ components:
         durationMs:
           type: number
           description: How long before `until` these writes were in flight, or these requests waited, without a pause of `BRIEF_MS`. Absent for brief writes that no takeover has met.
+        longestMs:
+          type: number
+          description: The longest of these writes or waits, if there are several. Absent in entries of 2.0.0.
+        settleMs:
+          type: number
+          description: How long after `until` newer owners had to wait for the last of these writes.
         route:
           type: string
         scope:
@@ -1809,6 +1830,9 @@ components:
           type: string
         since:
           type: string
+        endsAt:
+          type: string
+          description: When a wait ends, if that is known.
     SourceUnreadable:
       description: The history or another replica cannot be read, so other findings may be missing. A failure that may end by itself is a warning at first.
       type: object
@@ -2724,6 +2748,22 @@ components:
             example:
               $ref: '#/components/schemas/WriteExample'
           description: The slowest write, measured from its last byte to the end of the response.
+        scopes:
+          type: array
+          items:
+            type: object
+            required:
+              - scope
+              - reason
+              - at
+            properties:
+              scope:
+                type: string
+              reason:
+                type: string
+              at:
+                type: string
+          description: The last few scopes in which a write has failed at the API, newest first. `reason` is a status, `reset` or `timeout`. If a late write was let through, it is `stale` or `overlapped`.
         refusals:
           type: array
           items:
@@ -2756,6 +2796,9 @@ components:
           description: Includes invalid requests.
         leases:
           type: number
+        until:
+          type: string
+          description: The time of the last one.
         hold:
           type: string
           description: What has held the last of these lease requests that was held. See `RefusalView.hold`.
@@ -2891,7 +2934,7 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Finding'
-          description: All conclusions, the most urgent first. The proxy is healthy only if all are notes.
+          description: All conclusions, with what is wrong now first. The proxy is healthy only if all are notes.
         routes:
           type: array
           items:
@@ -2984,6 +3027,9 @@ components:
         total:
           type: number
           description: How many scopes have a mark.
+        meant:
+          type: string
+          description: The scope of a write to `q`, if that is a path or a URL. It may have no mark.
         settlingMs:
           type: number
           description: How long takeovers may still have to wait for writes of an earlier run or a dead replica.
