@@ -138,7 +138,7 @@ describe("the API's last failure", () => {
       text,
       /since\. That was in "\/jobs\/2"\. In the last 26 hours, 1 write was refused.* timed out /,
     )
-    assert.match(text, /What to do\n {2}- Check the log of the API\.\n.*sends no token/)
+    assert.match(text, /What to do\n {2}- Check the log of the API\.\n.*sends no token/s)
     await it.send(WRITE, 42)
     assert.match(await statusOf(it), /^Writes pass, but 1 was refused.* timed out .* got a 5xx/)
   })

@@ -41,7 +41,7 @@ test('status says that invalid requests are refused even while observing', async
   await it.expect('warning invalid_requests', 'warning not_enforcing')
   assert.match(
     (await it.run('status')).text,
-    /^Not enforcing yet.* 1 write was refused, not counting stale/,
+    /^1 request was refused as invalid.* 1 write was refused, not counting stale/,
   )
   it.assertOutput('invalid')
 })

@@ -88,8 +88,8 @@ test('an observed write that times out is reported, also after it has got a rout
   await it.reload({ upstream, fence: { takeoverTimeout: '1m' } })
   await it.expect(
     'action response_timeout',
-    'warning not_enforcing',
     'warning writes_failing',
+    'warning not_enforcing',
     'warning no_route',
   )
 
