@@ -140,7 +140,7 @@ describe("the API's last failure", () => {
     )
     assert.match(text, /What to do\n {2}- Check the log of the API\.\n.*sends no token/s)
     await it.send(WRITE, 42)
-    assert.match(await statusOf(it), /^Writes pass, but 1 was refused.* timed out .* got a 5xx/)
+    assert.match(await statusOf(it), /^Writes pass, but 1 was refused.* timed out .* got 500/)
   })
 })
 
