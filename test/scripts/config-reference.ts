@@ -1,7 +1,7 @@
 /** Makes the tables of the configuration reference, and the sample with every setting. */
 import assert from 'node:assert/strict'
 import { loadConfig } from '../../src/config/config.ts'
-import { DESCRIPTIONS, type Description } from './config-descriptions.ts'
+import { DESCRIPTIONS, type Description } from '../../src/config/descriptions.ts'
 import { valueAt } from '../../src/config/explain.ts'
 
 export const CONFIG_REFERENCE = 'docs/reference/configuration.md'
@@ -51,7 +51,7 @@ export function fillSettingTables(page: string): string {
 const HEAD = `# Every key of a proxy with SQLite. Only upstream.url and routes are required.
 # Other keys have their defaults, or are commented out if they are off or follow from other settings.
 # \`fencing-proxy check --config FILE\` prints the settings in effect, or all errors.
-# \`npm run generate\` writes this file from test/scripts/config-descriptions.ts.
+# \`npm run generate\` writes this file from src/config/descriptions.ts.
 `
 
 /** The mere presence of these sections turns a feature on. */
