@@ -12,7 +12,7 @@ import {
   type UnblockDependencies,
   type UnblockedHere,
   type UnblockRequest,
-} from '../unblock.ts'
+} from './unblock.ts'
 import { findLive, readLive, type Live, type Search } from './live.ts'
 import type { Problem, Raised } from '../../explain/views.ts'
 
