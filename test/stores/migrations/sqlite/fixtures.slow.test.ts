@@ -10,6 +10,7 @@ import { CLI } from '../../../support/built.ts'
 import { temporaryFolder } from '../../../support/folder.ts'
 import { write } from '../../../support/request.ts'
 import { renew } from '../../../support/lease/asks.ts'
+import { disguiseCopy } from '../../../support/stores/birth.ts'
 import { expectedOf, fixturesOf, hasFile, unpack } from '../../../support/stores/fixtures.ts'
 import { QUIET } from '../../../support/stores/session.ts'
 import { siteOf } from '../../../support/stores/site.ts'
@@ -58,6 +59,7 @@ for (const fixture of fixturesOf('sqlite')) {
   test(`the store ${fixture} opens whole, and refuses its stale tokens`, async (t) => {
     const site = await siteOf(t)
     unpack(fixture, site.folder)
+    disguiseCopy(join(site.folder, 'fence.db'))
     await assertOpensWhole(site, fixture)
   })
 
@@ -84,6 +86,7 @@ for (const fixture of fixturesOf('sqlite')) {
     test(`the history of ${fixture} opens whole, and reveals a wrong mark`, async (t) => {
       const site = await siteOf(t)
       unpack(fixture, site.folder)
+      disguiseCopy(join(site.folder, 'fence.db'))
       await assertHistoryOpensWhole(site, fixture)
     })
   }

@@ -39,7 +39,10 @@ function testFixtures(
     test(`the store ${fixture} opens whole, and refuses its stale tokens`, async (t) => {
       const loaded = await siteOf(t, { store: await load(fixture) })
       const clock = clockOf(expectedOf(fixture))
-      const accepted = type === 'etcd' ? await acceptUnknownRoutes(loaded, {}, clock) : {}
+      const lacksRoutes =
+        type === 'etcd' &&
+        !readFileSync(join(FIXTURES, fixture, 'keys.json'), 'utf8').includes('"record"')
+      const accepted = lacksRoutes ? await acceptUnknownRoutes(loaded, {}, clock) : {}
       const site: Site = {
         ...loaded,
         start: (cli, extra, env) => loaded.start(cli, { ...extra, ...accepted }, env),
@@ -54,6 +57,11 @@ function testFixtures(
   testStates(type, async (t, fixture, prefix) => siteOf(t, { store: await load(fixture, prefix) }))
 }
 
+/** Makes a restored dump pass for the store itself. A store of 2.0.0 or earlier has no such record. */
+const DISGUISE_COPY = `UPDATE fencing.sessions SET number = txid_current(),
+  about = jsonb_set(about::jsonb, '{birth}', to_jsonb('fencing.marks'::regclass::oid::text))::text
+  WHERE session = 'record'`
+
 describe('in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
   const server = await startPostgres({ after })
   let databases = 0
@@ -62,6 +70,7 @@ describe('in PostgreSQL', { skip: WITHOUT_POSTGRES }, async () => {
     const database = `loaded_${databases++}`
     await server.sql(`CREATE DATABASE ${database}`)
     await server.sql(dumpOf(fixture, prefix), database)
+    await server.sql(DISGUISE_COPY, database)
     return { type: 'postgres', url: server.url.replace(/postgres$/, database) } as const
   }
 
