@@ -163,6 +163,8 @@ test('a graceful reload of gunicorn fails no write', needs('gunicorn'), async (t
   const agent = keepingAgent(t)
   const writeAtOrdinaryRate = async (body: string) => {
     await delay(110)
+    // An old worker responds on the connection that wakes it, and gives up all others.
+    assert.equal((await request(proxy.port, {})).status, 200)
     const response = await write(proxy.port, 41, { agent, body })
     assert.equal(response.status, 200, response.body)
     return response.body.split(' ').map(Number)
