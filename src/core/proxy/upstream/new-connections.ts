@@ -64,7 +64,7 @@ export class NewConnections {
   /** Wraps `connect`, to measure the time that it takes. */
   timed(connect: Connect): Connect {
     return (done, source) => {
-      this.#update(+1)
+      this.#update(1)
       return connect((...outcome) => {
         this.#update(-1)
         done(...outcome)
