@@ -3,11 +3,20 @@ import { MAX_SCOPES } from './headers.ts'
 import type { HeldLease } from './lease.ts'
 import { Requests } from './requests.ts'
 import type { Sidecar } from './sidecar.ts'
+import { pause } from './timers.ts'
+import { AFTER_DEADLINE_MS, LONGEST_WAIT_MS, endOf } from './timing.ts'
 import type { Lease, LeaseGroup, LeaseGroupTerms, LeaseTerms } from './types.ts'
 
-/** Acquires all leases, or releases those that it got. */
+/** The least time for releases, because the caller may end its process after a failure. */
+const SEND_RELEASES_MS = 500
+
+/**
+ * Acquires all leases, or releases those that it got. Releases that outlast `deadline` go on in the
+ * background.
+ */
 export async function acquireSorted(
   { scopes, ...terms }: LeaseGroupTerms,
+  deadline: number,
   acquire: (terms: LeaseTerms) => Promise<HeldLease>,
 ): Promise<HeldLease[]> {
   // The proxy compares scopes in NFC. Two spellings of one scope would wait for each other.
@@ -15,6 +24,7 @@ export async function acquireSorted(
   if (sorted.length === 0 || sorted.length > MAX_SCOPES) {
     throw new TypeError(`scopes must have from 1 to ${MAX_SCOPES} entries, not ${sorted.length}`)
   }
+  const lastAt = endOf(terms.wait, deadline) + AFTER_DEADLINE_MS
   return startOver(terms, async (wait) => {
     const leases: HeldLease[] = []
     const anyEnd = () => AbortSignal.any([terms, ...leases].flatMap(({ signal }) => signal ?? []))
@@ -25,7 +35,10 @@ export async function acquireSorted(
       anyEnd().throwIfAborted()
       return leases
     } catch (error) {
-      await Promise.allSettled(leases.map((lease) => lease.release()))
+      const released = new AbortController()
+      void Promise.allSettled(leases.map((lease) => lease.release())).then(() => released.abort())
+      const restMs = Math.max(lastAt - performance.now(), SEND_RELEASES_MS)
+      await pause(Math.min(restMs, LONGEST_WAIT_MS), released.signal)
       throw error
     }
   })

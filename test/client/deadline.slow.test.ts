@@ -47,6 +47,24 @@ test('the scopes of a group share the deadline', async (t) => {
   assert.match(String(preferred.at(-1)), /^wait=[1-5]\d$/)
 })
 
+test('a group does not wait beyond its deadline for a silent proxy to confirm its releases', async (t) => {
+  const { proxy, relay } = await start(t)
+  const releases: AbortSignal[] = []
+  const client = new FencingClient(relay.url, {
+    takeoverTimeout: '0s',
+    fetch(url, { signal = null, ...init } = {}) {
+      if (init.method === 'DELETE' && signal !== null) releases.push(signal)
+      return fetch(url, { ...init, signal })
+    },
+  })
+  relay.loses = () => relay.requests.length > 1
+  const acquiring = client.acquireLeases({ scopes: ['/jobs/18', '/jobs/19'], ttl: '1h' })
+  await assert.rejects(acquiring, LeaseUnavailableError)
+  // The first DELETE cancels the second request. The next releases the first scope.
+  assert.equal(releases[1]?.aborted, false)
+  await until(async () => (await lookUp(proxy.port, '/jobs/18')).status === 404)
+})
+
 test('a longer wait wins', async (t) => {
   const { proxy, client, preferred } = await start(t, '0s')
   const working = client.withLease({ scope, wait: '1m', onWait: () => undefined }, () => undefined)
