@@ -1,6 +1,6 @@
 /**
  * Runs a bundle of the program with V8's code cache, which saves compiling it. `warm-up.js` writes the cache during the
- * build, and the program never does. V8 ignores a cache of another version, and before Node 24 of other heap limits.
+ * build, and the program never does. V8 ignores a cache of other flags, and before Node 24 of other heap limits.
  */
 const { closeSync, fstatSync, openSync, readFileSync, statSync, writeFileSync } = require('node:fs')
 const { createRequire } = require('node:module')
@@ -35,10 +35,14 @@ function load(root, name) {
   }
 }
 
-/** V8 runs any cache whose source had the same length, even a damaged one. So the file ends with this checksum. */
+/**
+ * V8 runs any cache whose source had the same length, even a damaged one. It also cannot tell apart releases of Node
+ * that patch one version of V8, and a cache from another platform can crash it. So the file ends with this checksum.
+ */
 function checksumOf(cache, source) {
   const checksum = Buffer.alloc(CHECKSUM_BYTES)
-  checksum.writeUInt32BE(crc32(cache, crc32(source)))
+  const node = crc32(`${process.version} ${process.platform} ${process.arch}`)
+  checksum.writeUInt32BE(crc32(cache, crc32(source, node)))
   return checksum
 }
 

@@ -76,9 +76,20 @@ test('a code cache for other options of V8 is not used, and the command works', 
   assert.equal((await help('status', '--no-opt')).isCached, false)
 })
 
+for (const [name, value] of Object.entries({ version: 'v20.19.99', arch: 'other' })) {
+  test(`a code cache for a Node of another ${name} is not used, even if V8 would take it`, async (t) => {
+    const { help } = await install(t)
+    const pretend = `Object.defineProperty(process, '${name}', { value: '${value}' })`
+    assert.equal((await help('status', `--import=data:text/javascript,${pretend}`)).isCached, false)
+  })
+}
+
 test('an edit of a bundle takes effect, even if it keeps the length', async (t) => {
   const { bundle, help } = await install(t)
-  await writeFile(bundle, (await readFile(bundle, 'utf8')).replace('Exit codes: 0 if no', 'EXIT CODES: 0 if no'))
+  await writeFile(
+    bundle,
+    (await readFile(bundle, 'utf8')).replace('Exit codes: 0 if no', 'EXIT CODES: 0 if no'),
+  )
   const { isCached, stdout } = await help('status')
   assert.equal(isCached, false)
   assert.match(stdout, /EXIT CODES/)
