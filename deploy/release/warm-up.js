@@ -37,11 +37,12 @@ try {
   await rm(folder, { recursive: true })
 }
 
+/** `data` is not the default, for which the commands would turn to a service on this machine. */
 function configuration(upstreamPort) {
   return `
 listen: 127.0.0.1:0
 admin: 127.0.0.1:0
-data: data
+data: state
 upstream:
   url: http://127.0.0.1:${upstreamPort}
 leases: {}
