@@ -60,6 +60,7 @@ test('the steps of a restore that finds a running proxy keep it stopped until th
 
 test('a resume that has raised the generation advises a start', async (t) => {
   const it = await staged(t, { settings: { token: { max: 1000 } } })
+  copyStore(it, 'killed')
   const output = it.shows('resume', await it.run(RESUME))
   it.settings.token = { max: '1.1000000000' }
   await it.follow(output, { cases: [OTHERWISE] })
@@ -192,6 +193,7 @@ test('an unconfirmed reset advises a new generation if the lock service has begu
 
 test('reset says why it refuses a scope or a token, and what follows its result', async (t) => {
   const it = await staged(t)
+  copyStore(it, 'killed')
   it.shows('reset-no-mark', await it.run('reset /job/17 40 --yes', 1))
   it.shows('reset-higher', await it.run('reset /jobs/17 43 --yes', 1))
   await it.follow(it.shows('reset', await it.run('reset /jobs/17 40 --yes')))

@@ -9,7 +9,10 @@ import { disguiseCopy } from '../../support/stores/birth.ts'
 
 const folder = temporaryFolder()
 
-/** `earlier` has the mark 41. `killed` and `stopped` have 42, and only `stopped` has no `-wal`. */
+/**
+ * `earlier` has the mark 41. `killed` and `stopped` have 42, and only `stopped` has no `-wal`.
+ * Whether a command still waits for the crashed run in `stopped` depends on the machine's speed.
+ */
 type Time = 'earlier' | 'killed' | 'stopped'
 
 export const fileOf = (time: Time, name: string) => join(folder, time, name)
