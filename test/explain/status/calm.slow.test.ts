@@ -129,7 +129,7 @@ describe("the API's last failure", () => {
     await it.send(WRITE, 42)
     await it.send('PUT /jobs/1/hang', 1)
     await it.reload({})
-    assert.doesNotMatch(await statusOf(it), /5xx/)
+    assert.doesNotMatch(await statusOf(it), /5xx|got 500/)
     await it.send('PUT /jobs/2/status500', 1)
     await it.send(WRITE)
     const text = await statusOf(it)
