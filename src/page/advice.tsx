@@ -4,7 +4,7 @@ import { commandLine, type Command as Suggested, type Place as Flags } from '../
 import type { Case, Procedure } from '../base/explanation.ts'
 import type { Advice } from '../explain/remedies/advice.ts'
 import { readable } from '../explain/words.ts'
-import { linkTo } from './location.ts'
+import { linkTo, reopenIf } from './location.ts'
 import { splitAction, type Steps } from './steps.ts'
 
 /** The flags with which a command reaches this proxy, or its store. */
@@ -42,7 +42,13 @@ export function AdviceList({ advice }: { advice: readonly Advice[] }) {
     <ol>
       {advice.map(({ text, why, command, scope, ...procedure }, i) => (
         <li key={`${i} ${commandLine(command ?? '')}`}>
-          {scope === undefined ? <Step text={text} /> : <a href={linkTo(scope)}>{text}</a>}{' '}
+          {scope === undefined ? (
+            <Step text={text} />
+          ) : (
+            <a href={linkTo(scope)} onClick={() => reopenIf(scope)}>
+              {text}
+            </a>
+          )}{' '}
           <span>{why}</span>
           {command !== undefined && scope === undefined && <Command command={command} />}
           <StepsAndCases {...procedure} />

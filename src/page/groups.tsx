@@ -4,24 +4,18 @@ import { groupScopes, mayOmitScopes, type Group } from '../explain/scope/summary
 import type { Overview } from '../explain/views.ts'
 import { readable } from '../explain/words.ts'
 import { useFocusOnToggle } from './focus.ts'
-import { linkTo } from './location.ts'
+import { linkTo, reopenIf } from './location.ts'
 
 /** How many scopes a group shows until it is expanded. It also shows the open scope. */
 const FIRST = 10
 
-interface Selection {
-  readonly current: string | undefined
-  /** Called at a click on the link of `current`, which does not change the URL. */
-  readonly reopen: () => void
-}
-
-export function Groups({ overview, ...selection }: Selection & { readonly overview: Overview }) {
+export function Groups({ overview, current }: { overview: Overview; current: string | undefined }) {
   const groups = groupScopes(overview)
   return (
     <nav aria-label="Scopes">
       {groups.length > 0 && <h2>Scopes</h2>}
       {groups.map((group) => (
-        <List key={group.title} group={group} {...selection} />
+        <List key={group.title} group={group} current={current} />
       ))}
       {groups.length > 0 && mayOmitScopes(overview) && (
         <p class="say">
@@ -33,7 +27,7 @@ export function Groups({ overview, ...selection }: Selection & { readonly overvi
   )
 }
 
-function List({ group, current, reopen }: Selection & { readonly group: Group }) {
+function List({ group, current }: { group: Group; current: string | undefined }) {
   const { title, tone, scopes } = group
   const [isExpanded, setExpanded] = useState(false)
   const first = scopes.filter(({ scope }, i) => i < FIRST || scope === current)
@@ -52,7 +46,7 @@ function List({ group, current, reopen }: Selection & { readonly group: Group })
             <a
               href={linkTo(scope)}
               aria-current={scope === current || undefined}
-              onClick={scope === current ? reopen : undefined}
+              onClick={() => reopenIf(scope)}
             >
               <span class={`dot ${tone ?? ''}`} />
               <span class="name">{readable(scope)}</span>

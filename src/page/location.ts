@@ -13,3 +13,8 @@ export function scopeInUrl(): string | undefined {
 export function linkTo(scope: string): string {
   return `#${encodeURIComponent(scope.toWellFormed()).replaceAll('%2F', '/')}`
 }
+
+/** A link to the open scope does not change the URL, but must still bring that scope into view. */
+export function reopenIf(scope: string): void {
+  if (scope === scopeInUrl()) dispatchEvent(new Event('hashchange'))
+}

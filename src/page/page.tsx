@@ -11,7 +11,7 @@ import { Place, Remedies } from './advice.tsx'
 import { keepFocus } from './focus.ts'
 import { Groups } from './groups.tsx'
 import { follow, type Responses } from './live.ts'
-import { linkTo, scopeInUrl } from './location.ts'
+import { linkTo, reopenIf, scopeInUrl } from './location.ts'
 import { Scope } from './scope.tsx'
 import { Search } from './search.tsx'
 import { Sign } from './sign.tsx'
@@ -37,6 +37,11 @@ function bringIntoView(heading: HTMLElement): void {
   if (top < 0 || top > innerHeight - SCOPE_PX) heading.scrollIntoView()
 }
 
+function choose(scope: string): void {
+  reopenIf(scope)
+  location.hash = linkTo(scope)
+}
+
 function Page() {
   const [responses, setResponses] = useState<Responses>()
   /** Why the page has no current data. */
@@ -45,12 +50,6 @@ function Page() {
   const [chosen, setChosen] = useState({ scope: scopeInUrl() })
   const heading = useRef<HTMLHeadingElement>(null)
 
-  const open = () => setChosen({ scope: scopeInUrl() })
-  const choose = (scope: string) => {
-    if (scope === scopeInUrl()) open()
-    else location.hash = linkTo(scope)
-  }
-
   useEffect(() => {
     const take = (latest: Responses) => {
       setResponses(latest)
@@ -58,7 +57,7 @@ function Page() {
     }
     const readNow = follow(scopeToRead, take, setLost)
     addEventListener('hashchange', () => {
-      open()
+      setChosen({ scope: scopeInUrl() })
       readNow()
     })
   }, [])
@@ -130,7 +129,7 @@ function Page() {
         </section>
         {steps && <Remedies steps={steps} isOld={isOld} />}
         {!areScopesFirst.current && deployment}
-        {responses && <Groups overview={responses.overview} current={name} reopen={open} />}
+        {responses && <Groups overview={responses.overview} current={name} />}
         <article aria-labelledby="scope" hidden={name === undefined}>
           <h2 id="scope" ref={heading} tabIndex={-1}>
             {name !== undefined && readable(name, 200)}
