@@ -179,8 +179,10 @@ function onSettling(
   const why = `After ${describeCause(cause)}, the API gets time to finish. ${then}`
   const shorten = adviseOnCause(cause)
   const remedy = shorten === undefined ? [] : [{ text: `To shorten later waits, ${shorten}.` }]
-  if (waitOf(situation) === 'soon') return [nothing(why), ...remedy]
   const wait = { text: `Wait ${timeLeft(unblockedBy, situation.now)}.`, why }
+  // The remedy for a failure would displace "Nothing.", and with it the explanation of the wait.
+  if (waitOf(situation) === 'soon')
+    return [lastFailureOf(situation) === undefined ? nothing(why) : wait, ...remedy]
   // The wait for an earlier run or a dead replica cannot be ended.
   const end = token === undefined ? [] : [adviseUnblock(situation.view.scope, 'Or end the wait.')]
   return [wait, ...end, ...remedy, NO_RESTART]

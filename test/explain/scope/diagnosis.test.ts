@@ -159,7 +159,7 @@ describe('an unknown outcome', () => {
       verdict(SETTLING),
       'worker-q has to wait for up to 2 s: a write of worker-p may still take effect.',
     )
-    assert.match(advice(SETTLING).join(), /^Check the log of the API\./)
+    assert.match(advice(SETTLING).join(), /^Wait 2 s\. After an unknown .* writes\.,Check the log/)
   })
 })
 

@@ -29,6 +29,7 @@ test('show names the status of a failed write, and the wait that it causes', asy
 
   await it.send('PUT /jobs/17/state', 2, '10.0.0.2')
   assert.match(await say('show /jobs/17'), /has to wait .* may still take effect after its 503\./)
+  assert.match(await say('show /jobs/17'), /What to do\n {2}- Wait .* After a 503/)
   assert.match(await say('scopes --waiting'), /after its 503/)
 
   await it.send('PUT /jobs/18/status404', 1)

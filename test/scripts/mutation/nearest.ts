@@ -283,6 +283,7 @@ export const NEAREST_TESTS: Readonly<Record<string, readonly string[]>> = {
     'explain/findings/refusals',
     'explain/findings/times',
   ],
+  'src/explain/findings/present.ts': ['explain/findings/conclude', 'explain/findings/times'],
   'src/explain/findings/streaks.ts': ['explain/findings/streaks', ...RECENT_WRITES_TESTS],
   'src/explain/findings/topics/enforcing.ts': ['explain/findings/deployment'],
   'src/explain/findings/topics/refusals.ts': ['explain/findings/refusals'],
