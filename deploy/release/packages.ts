@@ -24,6 +24,7 @@ interface Manifest {
 
 const CLI = path.resolve('dist/cli.js')
 const CHECK_NODE = path.resolve('deploy/release/check-node.js')
+const WARM_UP = path.resolve('deploy/release/warm-up.js')
 const MANIFEST = JSON.parse(readFileSync('package.json', 'utf8')) as Manifest
 export const VERSION = MANIFEST.version
 
@@ -171,6 +172,8 @@ function makeDebianPackage(program: string, addon: string, out: string): void {
     cpSync(name === ADDON ? addon : path.join('node_modules', name), to, { recursive: true })
   }
   cpSync(process.execPath, path.join(program, 'node'))
+  // Another Node.js may have built `dist`, and this one would ignore its code cache.
+  execFileSync(process.execPath, [WARM_UP, program])
   listNode(path.join(program, 'dist/sbom.cdx.json'))
 
   const debian = path.join(program, 'debian')
