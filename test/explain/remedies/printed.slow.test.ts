@@ -369,6 +369,15 @@ staging(
   },
 )
 
+staging('a long settle: unblock ends it', { others: ['unblock --yes'] }, async (t, terminal) => {
+  const it = await stage(t, { fence: { settle: '1h' } })
+  await it.send('PUT /jobs/17/status202', 41, '10.0.0.9')
+  const next = it.send('PUT /jobs/17/state', 42)
+  await until(async () => (await it.overview()).busy[0]?.waiting === 1)
+  assert.match(await follow(it, terminal, 'show /jobs/17', 'unblock'), /ends in 5 s/)
+  assert.equal((await next).status, 200)
+})
+
 test('every command of the advice is staged', async () => {
   const causes = [...REMEDIES.keys(), ...Object.keys(CONDITIONS)]
   assert.deepEqual(
@@ -379,5 +388,6 @@ test('every command of the advice is staged', async () => {
   const files = filesIn('src/explain', '.ts').filter((file) => !file.includes('/remedies/'))
   const sources = await Promise.all(files.map((file) => readFile(file, 'utf8')))
   const names = sources.join().match(/(?<=\bcommand(?:\(['`]|: \{ name: '))\w+/g) ?? []
-  assert.deepEqual(new Set(names), new Set(STAGED.flatMap(({ others = [] }) => others)))
+  const staged = STAGED.flatMap(({ others = [] }) => others.map((one) => one.split(' ')[0]))
+  assert.deepEqual(new Set(names), new Set(staged))
 })
