@@ -297,19 +297,21 @@ function fixObjects(cluster: Cluster, report: Report): Map<InputPosition, Change
  */
 function demandSteering(cluster: Cluster, report: Report): void {
   const relations = relate(cluster)
-  const unseen = new Map(report.unsteered)
+  const unseen = new Set(cluster.subjects.filter(isFenced))
   for (const service of cluster.services) {
     const { clusterIP, ports } = service.spec
     const targets = (ports ?? [])
       .filter(isTcp)
       .map((one) => (clusterIP === 'None' ? one.port : targetOf(one)))
-    for (const { label, pod, fence } of relations.podsOf(service).filter(isFenced)) {
-      const isFencedPort = (target: string | number) =>
-        [fence.proxyPort, fence.openPort].includes(resolvePort(pod, target))
-      if (targets.some(isFencedPort)) unseen.delete(label)
+    for (const subject of relations.podsOf(service).filter(isFenced)) {
+      const { proxyPort, openPort } = subject.fence
+      const numbers = targets.flatMap((target) => resolvePort(subject.pod, target) ?? [])
+      if (numbers.some((port) => port === proxyPort || port === openPort)) unseen.delete(subject)
     }
   }
-  for (const [label, choices] of unseen) {
+  for (const { label } of unseen) {
+    const choices = report.unsteered.get(label)
+    if (choices === undefined) continue
     report.reasons.push(
       `${label}: no annotation says how clients reach the fence, and the input has no Service for its port; add all its Services to the input, or ${choices}`,
     )

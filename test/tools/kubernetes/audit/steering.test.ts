@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { at } from '../../../support/kubernetes/objects.ts'
 import {
+  API,
   deployment,
   NAMED,
   object,
@@ -46,4 +47,20 @@ test('inject chooses named-port together with the Service, and accepts its own o
 test('inject needs no Service for a workload that has chosen its steering', () => {
   for (const choice of [NAMED, { steering: 'none' }, { 'port-variable': 'PORT' }])
     outputOf(deployment(template({ ...SQLITE, ...choice })))
+})
+
+test('inject does not blame a nameless port that its Service names, if something else is wrong', () => {
+  const containers = [{ ...API, ports: [{ containerPort: 9000 }] }]
+  const refusal = refusalOf(deployment(template({}, { containers })), service(9000))
+  assert.match(refusal, /store-claim/)
+  assert.doesNotMatch(refusal, /has no Service|has no name/)
+})
+
+test('inject demands a Service for each workload, also if their generated names begin alike', () => {
+  const pod = (app: string) => {
+    const { metadata, spec } = template(SQLITE)
+    const own = { generateName: 'api-', labels: { app } }
+    return { kind: 'Pod', metadata: { ...(metadata as object), ...own }, spec }
+  }
+  assert.match(refusalOf(pod('books'), pod('films'), service('http')), /has no Service/)
 })
