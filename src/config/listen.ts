@@ -11,7 +11,7 @@ import { addressOrSocket, isPortAlone, LOOPBACK } from './values.ts'
  * Set by the Dockerfile. FENCING_PROXY_LISTEN would override the file, and the image's command is
  * replaced by any argument. It is no setting, so its name lacks the prefix FENCING_PROXY_.
  */
-export const IMAGE_VARIABLE = 'FENCING_IMAGE'
+const IMAGE_VARIABLE = 'FENCING_IMAGE'
 
 export const ADDRESS =
   'must be host:port, such as 127.0.0.1:8080, [::1]:8080, or 0.0.0.0:8080 for every address'
@@ -30,6 +30,10 @@ export function listenSetting(defaultHost: string) {
  */
 export function defaultHostOf({ env, ignoresListen = false }: Sources): string {
   return ignoresListen || env[IMAGE_VARIABLE] === 'true' ? '0.0.0.0' : LOOPBACK
+}
+
+export function listensInImage({ env, ignoresListen = false }: Sources): boolean {
+  return !ignoresListen && env[IMAGE_VARIABLE] === 'true'
 }
 
 /** Refuses a replica that would be on loopback only by default. It would advertise that address. */

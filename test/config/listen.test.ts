@@ -59,6 +59,8 @@ test('the image warns of a data port on loopback, which no published port reache
   for (const listen of ['127.0.0.1:81', '127.0.0.2:81', '[::1]:81', 'localhost:81']) {
     assert.match(warningsOf(listen).join(), /unreachable .* set listen to 0\.0\.0\.0:81,/)
     assert.deepEqual(warningsOf(listen, {}), [])
+    // With socket activation, the proxy does not listen there.
+    assert.deepEqual(configWarnings(configOf({ listen }, { env: IMAGE, ignoresListen: true })), [])
   }
   for (const listen of ['81', '0.0.0.0:81', '[::]:81', '10.0.0.7:81', 'unix:/run/fence.sock'])
     assert.deepEqual(warningsOf(listen), [])
