@@ -408,10 +408,10 @@ describe('leases over kill -9', () => {
     const active = () => readMetric(second.adminPort, 'fencing_leases_active')
     assert.equal(await active(), COUNT - 1)
     assert.equal((await renew(second.port, released?.lease ?? '')).status, 410)
-    for (const { lease, scope, token, number } of living.slice(0, 5)) {
-      const response = await renew(second.port, lease)
-      assert.deepEqual(JSON.parse(response.body), { lease, scope, token, number, ttl: '1h' })
-      assert.equal((await acquire(second.port, { scope })).status, 409)
+    for (const grant of living.slice(0, 5)) {
+      const response = await renew(second.port, grant.lease)
+      assert.deepEqual(JSON.parse(response.body), { ...grant, ttl: '1h' })
+      assert.equal((await acquire(second.port, { scope: grant.scope })).status, 409)
     }
     assert.equal(await exitCodeOf(second), 0)
   })

@@ -135,7 +135,14 @@ describe('requests for leases at a replica that does not decide them', () => {
       const renewed = await renew(port, lease ?? '', ask)
       assert.equal(renewed.status, 200)
       assert.equal(renewed.headers['x-request-id'], 'mine')
-      assert.deepEqual(JSON.parse(renewed.body), { lease, scope: SCOPE, token, number, ttl })
+      assert.deepEqual(JSON.parse(renewed.body), {
+        lease,
+        scope: SCOPE,
+        token,
+        number,
+        ttl,
+        maxTtl: '1h',
+      })
       const found = await lookUp(port, SCOPE)
       assert.match(found.body, /"holder":"127.0.0.2"/, 'the client, not the replica')
       const path = `/_fencing/leases?scope=${SCOPE}`
