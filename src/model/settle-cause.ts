@@ -15,6 +15,7 @@ export function settleCauseOf(facts: ExchangeFacts, rule: SettleRule): SettleCau
   if (facts.overdueUntil !== undefined) return { is: 'overdue' }
   const status = facts.grpcStatuses?.find((code) => isGrpcServerError(code) || isGrpcTimeout(code))
   if (status !== undefined) return { is: 'grpc', status }
-  if (!isAnswered(facts)) return { is: 'unknown' }
+  // A final status settles only if it came before the end of the upload.
+  if (!isAnswered(facts) || rule.finalStatuses.includes(facts.status)) return { is: 'unknown' }
   return { is: 'status', status: facts.status, isSettleConfigured: rule.isConfigured }
 }

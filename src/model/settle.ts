@@ -39,14 +39,14 @@ export function settleMsAfter(facts: ExchangeFacts, rule: SettleRule, now: numbe
   const overdueMs = Math.max(0, overdueUntil - now)
   const unknownMs = Math.max(overdueMs + rule.afterEndMs, lastSentAt + rule.afterSendMs - now)
   if (!isAnswered(facts)) return unknownMs
-  if (facts.grpcStatuses?.some(isGrpcServerError) !== true)
-    return msAfterStatus(facts.status, facts, rule, unknownMs)
-  // gRPC reports a server error with a 200, which may itself be in `settleAfter`. `noSettleAfter`
-  // says nothing about the handler behind a gRPC bridge.
-  const grpcRule = { ...rule, finalStatuses: [] }
-  return Math.max(
-    ...[facts.status, 500].map((one) => msAfterStatus(one, facts, grpcRule, unknownMs)),
-  )
+  const isGrpcError = facts.grpcStatuses?.some(isGrpcServerError) === true
+  // `noSettleAfter` says nothing about the handler behind a gRPC bridge, or about one that read more
+  // of the request after it had sent its status.
+  const mayBeFinal = !isGrpcError && facts.respondedAfterMs !== undefined
+  const applied = mayBeFinal ? rule : { ...rule, finalStatuses: [] }
+  const ms = msAfterStatus(facts.status, facts, applied, unknownMs)
+  // gRPC reports a server error with a 200, which may itself be in `settleAfter`.
+  return isGrpcError ? Math.max(ms, msAfterStatus(500, facts, applied, unknownMs)) : ms
 }
 
 /** `unknownMs` is the time for a write whose outcome is unknown. */

@@ -97,6 +97,7 @@ test('the lists of fence and of a route add to the default statuses', () => {
 })
 
 const [SETTLES, FINAL] = [{ settleAfter: [503] }, { noSettleAfter: [503] }]
+const REFUSED = { status: 503, respondedAfterMs: 2_000 }
 
 // prettier-ignore
 for (const [name, fence, routes, expected] of [
@@ -110,19 +111,20 @@ for (const [name, fence, routes, expected] of [
   ['settleAfter wins on a route',                       {},                        [{ ...SETTLES, ...FINAL }], 60_000],
   ['a status is final only if both routes say so',      {},                        [FINAL, {}],                60_000],
 ] as [string, Given, Given[], number][]) {
-  test(name, () => assert.equal(waitMs({ ...DEFAULTS, fence, routes }, { status: 503 }, 0), expected))
+  test(name, () => assert.equal(waitMs({ ...DEFAULTS, fence, routes }, REFUSED, 0), expected))
 }
 
 test('noSettleAfter covers no early response, grpc-status, broken connection or crash', () => {
   const written = { ...DEFAULTS, fence: { noSettleAfter: [200, 500, 503, 504] } }
   for (const facts of [
     { status: 503, sent: 'part' },
+    { status: 503, respondedAfterMs: undefined },
     { status: 503, grpcStatuses: [14] },
     { status: 503, grpcStatuses: [13], respondedAfterMs: 0 },
     { status: 200, grpcStatuses: [13] },
     { status: undefined },
   ] as const)
-    assert.equal(waitMs(written, facts, 0), 60_000)
+    assert.equal(waitMs(written, { ...REFUSED, ...facts }, 0), 60_000)
   assert.equal(crashSettleMs(settingsOf(written)), 60_000)
 })
 

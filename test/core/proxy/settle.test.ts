@@ -126,6 +126,26 @@ describe('noSettleAfter', () => {
     })
   }
 
+  test('a listed status settles if its head came before the end of the upload', async (t) => {
+    const { url, sockets } = await startRawUpstream(t, (socket) => {
+      socket.once('data', () =>
+        socket.pause().write('HTTP/1.1 503 No\r\nContent-Length: 2\r\n\r\n1'),
+      )
+      socket.on('data', (bytes) => bytes.includes('$') && socket.write('2'))
+    })
+    const proxy = await startProxy(t, url, { fence: FINAL, shutdownTimeoutMs: 0 })
+    const client = await connect(t, proxy.port)
+    // The kernel's buffers cannot hold this body.
+    const body = '$'.padStart(32_000_000, 'x')
+    client.send(head(41, `Content-Length: ${body.length}`) + body)
+    await until(() => client.received.endsWith('\r\n1'))
+    sockets[0]?.resume()
+    await until(() => client.received.endsWith('12'))
+    const { headers, body: refusal } = await write(proxy.port, 42)
+    assert.equal(headers['fencing-result'], 'busy')
+    assert.doesNotMatch(refusal, /noSettleAfter/)
+  })
+
   test('it is advised after a 503 with its risk, and never after a 504', async (t) => {
     const { port } = await start(t, { fence: LONG, shutdownTimeoutMs: 0 })
     const refusalAfter = async (status: number) => {
