@@ -89,14 +89,20 @@ export class Once {
     signal.throwIfAborted()
     // A request that waits gets no response when the holder is done, and may be for another scope.
     const watch = setInterval(() => void this.#lookUp(), LOOKUP_INTERVAL_MS)
+    // A run that has seen another may yet exit silently, so it does not report an outage meanwhile.
+    let isWaiting = true
+    const notify = (message: string) => {
+      if (!isWaiting || this.#seen.length === 0) say(message)
+    }
     try {
-      return await own(this.#settings, signal, say, this.#fetch)
+      return await own(this.#settings, signal, notify, this.#fetch)
     } catch (error) {
       const { conflictExitCode } = this.#settings
       if (error instanceof RunError && error.exitCode === conflictExitCode) await this.#lookUp()
       signal.throwIfAborted()
       throw error
     } finally {
+      isWaiting = false
       clearInterval(watch)
     }
   }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import net from 'node:net'
 import { describe, test, type TestContext } from 'node:test'
 import { periodOf } from '../../../src/client/timing.ts'
 import type { LeaseStatus } from '../../../src/core/lease/schemas.ts'
@@ -7,17 +8,22 @@ import { Once } from '../../../src/tools/run/once.ts'
 import { readSettings, type RunFlags } from '../../../src/tools/run/settings.ts'
 import { getJson, told } from '../../support/admin/ask.ts'
 import type { Overrides } from '../../support/config.ts'
+import { temporaryFolder } from '../../support/folder.ts'
 import { finish, leased, lookUp } from '../../support/lease/asks.ts'
 import { until } from '../../support/poll.ts'
-import { SCOPE, startFence, startRun } from './wrapper.ts'
+import { startProxy } from '../../support/proxy.ts'
+import { startRawUpstream, startUpstream } from '../../support/upstream.ts'
+import { SCOPE, startRun } from './wrapper.ts'
 
 const HOUR_MS = 3_600_000
 
 /** It sorts before `SCOPE`, so a run asks for it first. */
 const OTHER = '/jobs/1'
 
-async function start(t: TestContext, overrides?: Overrides) {
-  const { proxy, url, isHeld } = await startFence(t, overrides)
+async function start(t: TestContext, overrides: Overrides = { leases: {} }, folder?: string) {
+  const proxy = await startProxy(t, (await startUpstream(t)).url, overrides, {}, folder)
+  const url = `http://127.0.0.1:${proxy.port}`
+  const isHeld = async () => (await lookUp(proxy.port, SCOPE)).status === 200
   const said: string[] = []
   async function ownOnce(flags: Partial<RunFlags> = {}) {
     const usual = { url, scope: [SCOPE], grace: '5s', tokenHeader: 'Fencing-Token' }
@@ -66,6 +72,35 @@ describe('a run with --once-within', () => {
       assert.match(said.join('\n'), /^a held \/jobs\/17 .* repeats the job\.$/)
     })
   }
+
+  test('stays silent if the proxy restarts while it waits for another run', async (t) => {
+    const folder = await temporaryFolder(t)
+    const first = await start(t, undefined, folder)
+    let current = first
+    const { url } = await startRawUpstream(t, (socket) => {
+      const onward = net.connect(current.port, '127.0.0.1').on('error', () => socket.destroy())
+      socket
+        .on('close', () => onward.destroy())
+        .pipe(onward)
+        .pipe(socket)
+    })
+    const { lease } = await leased(first.port, { scope: SCOPE, ttl: '10m' })
+    const skipped = assert.rejects(first.ownOnce({ url }), { exitCode: 0 })
+    await first.someoneWaits()
+    await first.proxy.close()
+    current = await start(t, undefined, folder)
+    await current.someoneWaits()
+    await finish(current.port, lease, '1h')
+    await skipped
+    assert.deepEqual(first.said, [])
+  })
+
+  test('says why it waits if it has never reached the proxy', async (t) => {
+    const { proxy, ownOnce, said } = await start(t)
+    await proxy.close()
+    await assert.rejects(ownOnce({ wait: '2s' }), { exitCode: 69 })
+    assert.match(said.join('\n'), /^waiting for .* No response/)
+  })
 
   test('waits for a record in its last minute, and then repeats nothing', async (t) => {
     const { proxy, port, ownOnce, said, someoneWaits } = await start(t)
