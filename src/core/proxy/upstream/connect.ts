@@ -79,12 +79,13 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
         again = setTimeout(open, FULL_QUEUE_MS)
         return
       }
-      if (error.code === 'ECONNREFUSED' && untried.length > 0) {
+      if (error.code === 'ECONNREFUSED' && ++pathIndex < paths[source].length) {
         refusal = error
         open()
         return
       }
       stop()
+      forget()
       socket?.destroy()
       // A refusal says more than the failure of a family that the Pod may lack.
       const cause = error.syscall === 'connect' ? (refusal ?? error) : error
@@ -101,7 +102,7 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
         callback: (bytes: number) => plain.emit('data', input.subarray(0, bytes)),
       }
       const plain: Socket = net
-        .connect({ ...address, ...untried.shift(), ...(onread && { onread }) })
+        .connect({ ...address, ...paths[source][pathIndex], ...(onread && { onread }) })
         .on('error', fail)
         .setNoDelay(true)
         .setKeepAlive(true, 60_000)

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import http from 'node:http'
-import type { AddressInfo } from 'node:net'
+import net, { type AddressInfo } from 'node:net'
 import { test, type TestContext } from 'node:test'
 import { loadConfig } from '../../../../src/config/config.ts'
 import { pathsFromPod } from '../../../../src/core/proxy/upstream/source.ts'
@@ -61,6 +61,19 @@ test('each source reuses its own connection', async (t) => {
   for (const client of [POD, '127.0.0.1', POD, '127.0.0.1'])
     assert.equal((await request(port, from(client))).body, client)
   assert.equal(app.connections, 2)
+})
+
+test("a connection that is tried again still comes from the Pod's address", async (t) => {
+  const app = await startApp(t)
+  const { port } = await startProxy(t, app.url, { podAddresses: [POD] })
+  const { connect } = net
+  const errors = [Object.assign(new Error('try again'), { code: 'EAGAIN' })]
+  t.mock.method(net, 'connect', (options: net.TcpNetConnectOpts) => {
+    const error = options.port === app.port ? errors.pop() : undefined
+    return error ? new net.Socket().destroy(error) : connect(options)
+  })
+  assert.equal((await write(port, 1, from(ISTIO))).body, POD)
+  assert.deepEqual(errors, [])
 })
 
 test('an IPv4-mapped client at localhost keeps the default source', async (t) => {
