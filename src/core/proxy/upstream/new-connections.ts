@@ -23,6 +23,8 @@ const PORTS_PER_SECOND = 200
 const MAX_WEIGHT = 10
 
 export class NewConnections {
+  /** Whether the upstream confirms `Connection: close`. If not, the proxy closes, as after an upload. */
+  confirmsClose = true
   readonly #flood = new RateLimit(FLOOD_PER_SECOND)
   readonly #ports = new RateLimit(PORTS_PER_SECOND)
   /** The latest request of each client connection, with `#connectingMs` at its start and end. */
@@ -44,7 +46,7 @@ export class NewConnections {
     this.#latest.set(client, { at: now, fromMs: this.#connectingMs, toMs: this.#connectingMs })
     if (before === undefined) {
       this.#flood.allows(1, now)
-      return !isUpload || this.#ports.allows(1, now)
+      return (!isUpload && this.confirmsClose) || this.#ports.allows(1, now)
     }
     // Handshakes slow a busy client down, and could keep a flood below the limit for ever. So count
     // the requests that it would have sent without them. Those of other clients count too, because

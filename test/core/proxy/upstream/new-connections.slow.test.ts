@@ -57,6 +57,26 @@ test('a flood reuses connections, but not for a client that is new', async (t) =
   assert.equal(api.connections, before + 1)
 })
 
+test('a flood from new clients reuses connections only if the proxy has to close them', async (t) => {
+  const connectionsFor = async (header: string) => {
+    const { url, sockets } = await startRawUpstream(t, (socket) =>
+      socket.on('data', (head) => {
+        const echo = head.includes('Connection: close') ? header : ''
+        socket.write(`HTTP/1.1 200 OK\r\n${echo}Content-Length: 0\r\n\r\n`)
+      }),
+    )
+    const { port } = await startProxy(t, url, { upstream: NEVER_IDLE })
+    await write(port, 1)
+    const now = Math.ceil(performance.now())
+    const frozen = t.mock.method(performance, 'now', () => now)
+    for (let i = 0; i < 210; i++) assert.equal((await write(port, 1)).status, 200)
+    frozen.mock.restore()
+    return sockets.length - 1
+  }
+  assert.equal(await connectionsFor('Connection: close\r\n'), 210)
+  assert.equal(await connectionsFor(''), 201)
+})
+
 test('the API closes first if it says so, and then holds no place of maxConnections', async (t) => {
   const { url, sockets } = await startRawUpstream(t, (socket) =>
     socket.on('data', () =>
