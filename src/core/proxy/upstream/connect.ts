@@ -37,11 +37,12 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
   const { protocol, hostname, port } = new URL(settings.url)
   const isSecure = protocol === 'https:'
   const host = hostname.replace(/^\[|\]$/g, '')
+  const { lookup, forget } = createLookup(settings)
   const address = {
     ...(socketPath === undefined
       ? { host, port: port === '' ? (isSecure ? 443 : 80) : Number(port) }
       : { path: socketPath }),
-    lookup: createLookup(settings.maxConnectionAgeMs),
+    lookup,
     // Before Node 22, the default is a quarter of this.
     highWaterMark: READ_BYTES,
   }
@@ -62,7 +63,7 @@ export function connectorTo(settings: ForwardSettings, sharesMemory = false): Co
   let session: Buffer | undefined
 
   return (done, source = 'default') => {
-    const untried = [...paths[source]]
+    let pathIndex = 0
     let refusal: Error | undefined
     let socket: Socket | undefined
     let again: NodeJS.Timeout | undefined

@@ -1,6 +1,7 @@
 /** Which requests get a connection of their own, and how it ends. */
 import assert from 'node:assert/strict'
 import dns from 'node:dns'
+import { once } from 'node:events'
 import http from 'node:http'
 import { test, type TestContext } from 'node:test'
 import type { TLSSocket } from 'node:tls'
@@ -152,7 +153,7 @@ function holdLookups(t: TestContext) {
 
 test('writes share one lookup, and do not wait for a slow resolver again', async (t) => {
   const api = await startUpstream(t)
-  const proxy = await startProxy(t, `http://api.test:${api.port}`)
+  const proxy = await startProxy(t, `http://api.test:${api.port}`, { upstream: NEVER_IDLE })
   const lookups = holdLookups(t)
   const writeMany = async () => {
     const responses = await Promise.all(Array.from({ length: 10 }, () => write(proxy.port, 1)))
@@ -168,12 +169,13 @@ test('writes share one lookup, and do not wait for a slow resolver again', async
   assert.equal(lookups.length, 2)
 })
 
-test('the last address serves during an outage of DNS, unless it is old or deleted', async (t) => {
+test('the last address serves during an outage of DNS, unless it is old, idle or deleted', async (t) => {
   const api = await startUpstream(t)
   const lookups = holdLookups(t)
-  const statusesAfter = async (codes: (string | undefined)[], maxConnectionAgeMs = 3_600_000) => {
+  const statusesAfter = async (codes: (string | undefined)[], limits = {}) => {
     const url = `http://api.test:${api.port}`
-    const { port } = await startProxy(t, url, { upstream: { maxConnectionAgeMs } })
+    const upstream = { ...NEVER_IDLE, maxConnectionAgeMs: 3_600_000, ...limits }
+    const { port } = await startProxy(t, url, { upstream })
     const statuses = []
     for (const code of codes) {
       const response = write(port, 1)
@@ -185,5 +187,26 @@ test('the last address serves during an outage of DNS, unless it is old or delet
   }
   assert.deepEqual(await statusesAfter([undefined, 'EAI_AGAIN']), [200, 200])
   assert.equal((await statusesAfter([undefined, 'ENOTFOUND', 'EAI_AGAIN']))[2], 502)
-  assert.deepEqual(await statusesAfter([undefined, 'EAI_AGAIN'], 1), [200, 502])
+  for (const limit of [{ maxConnectionAgeMs: 1 }, { keepAliveMs: 0 }])
+    assert.deepEqual(await statusesAfter([undefined, 'EAI_AGAIN'], limit), [200, 502])
+})
+
+test('during an outage of DNS, no write goes to an address that the API has left', async (t) => {
+  const api = http.createServer((_req, res) => res.end())
+  const apiPort = await listenOn(api)
+  t.after(() => api.close())
+  const { port } = await startProxy(t, `http://api.test:${apiPort}`, { upstream: NEVER_IDLE })
+  const lookups = holdLookups(t)
+  const statusAfter = async (code?: string) => {
+    const response = write(port, 1)
+    await until(() => lookups.length > 0)
+    lookups.pop()?.(code)
+    return (await response).status
+  }
+  assert.equal(await statusAfter(), 200)
+  await once(api.close(), 'close')
+  assert.equal(await statusAfter('EAI_AGAIN'), 502)
+  // Another container has got the address.
+  await once(api.listen(apiPort, '127.0.0.1'), 'listening')
+  assert.equal(await statusAfter('EAI_AGAIN'), 502)
 })
