@@ -202,6 +202,13 @@ test('unblock ends the wait at another replica, and names one that does not answ
   )
 })
 
+test('unblock succeeds beside a replica that has not used the route yet', async (t) => {
+  const { join } = replicasOf(t, (await startApi(t)).url)
+  const [owner, idle] = [await join(), await join()]
+  await write(owner.port, 41, { path: '/jobs/17/504' })
+  await unblock(owner, idle)
+})
+
 test('for a response that never ends, status advises mode: pass and unblock, and that works', async (t) => {
   const { proxy } = await start(t, SHORT_TIMEOUT)
   const client = await watch(t, proxy, 41)

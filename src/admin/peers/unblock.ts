@@ -37,8 +37,10 @@ export function unblockHere(
   }
   // A change of the routes that waits only for the writes closed here ends with them.
   const busy = () => findLive(dependencies, { which: 'busy', prefix: '', limit: 2 })
-  const cause = holds.of({ scope })?.cause
+  const { cause, whenReleased } = holds.of({ scope }) ?? {}
   const isOver = cause === 'draining' && hadWrites && busy().every((one) => one === scope)
-  const [crashMs, hold] = [sessions.settlingMsIn(scope), isOver ? undefined : cause]
+  // A replica records a route with its first request for it, which takes only a commit.
+  const isBrief = cause === 'unrecorded' && whenReleased !== undefined
+  const [crashMs, hold] = [sessions.settlingMsIn(scope), isOver || isBrief ? undefined : cause]
   return { ended, open, crashMs, hold, isTakenOver: barrier.hasOlder(scope) }
 }

@@ -54,7 +54,7 @@ function remainingWaits({ open, crashMs, hold, troubles }: Unblocked): string[] 
   )
   if (open > 0) {
     lines.push(
-      `${capitalized(counted(open, 'write'))} ${open === 1 ? 'stays' : 'stay'} open. unblock closes a write only after upstream.responseTimeout, or once its response has begun.`,
+      `${capitalized(counted(open, 'write'))} ${open === 1 ? 'stays' : 'stay'} open. unblock closes a write only after upstream.responseTimeout, or once its response has begun, and never a WebSocket.`,
     )
   }
   if (crashMs > 0) {
