@@ -84,8 +84,14 @@ export async function own(
   } catch (error) {
     if (!(error instanceof LeaseError)) throw error
     const advice = adviceFor(error, settings, notices)
-    throw new RunError(exitCodeFor(error, settings), describe(error) + advice)
+    throw new RunError(exitCodeFor(error, settings), describeRefusal(error) + advice)
   }
+}
+
+/** The proxy's explanation of a block does not say which of the run's scopes it concerns. */
+function describeRefusal(error: LeaseError): string {
+  if (!(error instanceof LeaseUnavailableError) || !isBusy(error)) return describe(error)
+  return `${error.scope} is blocked. ${error.problem?.detail ?? ''}`
 }
 
 /**

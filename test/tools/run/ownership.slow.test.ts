@@ -174,7 +174,8 @@ describe('the ownership of a run', () => {
     const { url } = await startSettling(t)
     await assert.rejects(ownWith({ url, takeoverTimeout: '0s', conflictExitCode: '0' }), {
       exitCode: 69,
-      message: /responded 202\. .* To wait longer, raise --takeover-timeout\.$/,
+      message:
+        /^\/jobs\/17 is blocked\. An older .* responded 202\. .* To wait longer, raise --takeover-timeout\.$/,
     })
   })
 
