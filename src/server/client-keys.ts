@@ -1,7 +1,7 @@
 /**
- * Reads and watches the key files of `clients` and `operators`. The files are polled, because Kubernetes replaces a
- * mounted Secret by swapping a symbolic link in its path. Other modules get only digests of the
- * keys.
+ * Reads and watches the key files of `clients` and `operators`. The files are polled, because
+ * Kubernetes replaces a mounted Secret by swapping a symbolic link in its path. Other modules get
+ * only digests of the keys.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
@@ -103,7 +103,8 @@ export function watchClientKeys(
   const warnOf = (file: string, { digests, error }: KeyFile) => {
     clear(file)
     if (digests !== undefined && digests.length > 0) return
-    const effect = digests === undefined ? 'its previous keys stay valid' : 'its client is refused'
+    const effect =
+      digests === undefined ? 'its previous keys stay valid' : 'its client or operator is refused'
     const problem = `${error ?? 'has no key'}; ${effect}`
     conditions.raise(
       error === undefined ? 'keysRevoked' : 'keysUnreadable',

@@ -103,12 +103,12 @@ describe('the watch of key files', () => {
     'revokes the keys of an emptied file': [
       (file) => writeFile(file, ''),
       REVOKED,
-      /^note: .* has no key; its client is refused$/,
+      /^note: .* has no key; its client or operator is refused$/,
     ],
     'revokes the keys of a deleted file': [
       (file) => rm(file),
       REVOKED,
-      /^action: .* does not exist; its client is refused$/,
+      /^action: .* does not exist; its client or operator is refused$/,
     ],
     'keeps the keys of an invalid file': [
       (file) => writeFile(file, 'not a key'),
