@@ -60,6 +60,8 @@ export const TRIES: Scenarios = {
   'a relayed try gets a scope in which other replicas have no older write': {
     setup: SHARED,
     async play(it) {
+      // After a lost notification, a replica can need all of its second to confirm.
+      it.cluster.lostNoticeShare = 0
       for (const slot of it.cluster.slots) {
         const { token, lease } = await it.own(slot, `/jobs/${slot.index}`)
         await it.write(token, {}, { line: `PUT /jobs/${slot.index}` }, slot)
