@@ -46,7 +46,7 @@ export function AdviceList({ advice }: { advice: readonly Advice[] }) {
             <Step text={text} />
           ) : (
             <a href={linkTo(scope)} onClick={() => reopenIf(scope)}>
-              {text}
+              <Step text={text} />
             </a>
           )}{' '}
           <span>{why}</span>

@@ -286,5 +286,5 @@ function remedyRefusals(overview: Overview): readonly Advice[] {
   if (unrouted !== undefined && (refused.leases === 0 || isOver))
     return remedyFor('unmatched', { who: nameWriters(unrouted) })
   const hasMistakes = findings.some(({ kind }) => kind === 'invalid_requests')
-  return hasMistakes || (!isOver && routed.length === 0) ? remedyFor('unlisted') : []
+  return hasMistakes || !isOver ? remedyFor('unlisted') : []
 }

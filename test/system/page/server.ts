@@ -31,7 +31,9 @@ export function serverOf(said: Said): http.Server {
   return http.createServer((req, res) => {
     const url = new URL(req.url ?? '/', 'http://localhost')
     const json = (status: number, body: unknown) =>
-      res.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body))
+      res
+        .writeHead(status, { 'content-type': `application/${status < 400 ? '' : 'problem+'}json` })
+        .end(JSON.stringify(body))
 
     if (url.pathname === '/overview') return void json(200, said.overview)
     if (url.pathname === '/scopes') {

@@ -344,8 +344,11 @@ function* lostWorkIsCounted(look: Look, { fresh, unexpired }: Evidence): Iterabl
     firstLine.split(/[ .:]/).includes(writes.toLocaleString('en')) ||
     (writes === 1 && /the last write /i.test(firstLine))
   if (most.length + writes + leases > 0) yield ['lostWork', isTrue && isPrinted, facts]
+  // The advice may end when writes work again.
+  const since = fresh.slice(fresh.findLastIndex(isLost))
+  const isAdvised = text.includes('What to do') || since.some(({ status }) => status === 200)
   if (look.isCalm && least.length > 0)
-    yield ['allIsWell', !text.startsWith('All is well') && text.includes('What to do'), facts]
+    yield ['allIsWell', !text.startsWith('All is well') && isAdvised, facts]
 
   const namesIn = (entries: readonly Entry[]) =>
     entries.filter(({ who }) => who === 'misnamed').map(({ scope }) => scope)
