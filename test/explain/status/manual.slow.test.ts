@@ -29,7 +29,7 @@ test('refusals beside writes that work', async (t) => {
   const it = await stage(t)
   await it.repeat(12, 'PUT /jobs/17/state', undefined, '10.0.0.3')
   await it.repeat(40, 'PUT /jobs/17/state', 42)
-  await assertShown(it, '`Writes pass')
+  await assertShown(it, '`Writes pass, but')
 })
 
 test('a failure at the API after which no write has worked', async (t) => {
