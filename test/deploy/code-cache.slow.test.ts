@@ -1,6 +1,16 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { chmod, chown, cp, readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
+import {
+  chmod,
+  chown,
+  cp,
+  readdir,
+  readFile,
+  rm,
+  stat,
+  truncate,
+  writeFile,
+} from 'node:fs/promises'
 import path from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
@@ -60,7 +70,10 @@ const UNUSABLE: Record<string, (cache: string) => Promise<void>> = {
     writeFile(cache, (await readFile(cache)).fill(0xff, 100_000, 101_000)),
   'its group can write': (cache) => chmod(cache, 0o664),
   'anybody can write': (cache) => chmod(cache, 0o646),
-  ...(process.getuid?.() === 0 && { 'another user owns': (cache) => chown(cache, 65534, 0) }),
+  ...(process.getuid?.() === 0 && {
+    // A copy by root keeps the owner, who may be anybody.
+    'another user owns': async (cache) => chown(cache, (await stat(cache)).uid + 1, 0),
+  }),
 }
 
 for (const [fault, spoil] of Object.entries(UNUSABLE)) {
